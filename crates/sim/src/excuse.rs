@@ -11,6 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Excuse {
     /// Since when there has been no way in some direction between the two machines of a pair.
     split_since: Option<Timestamp>,
+    /// The beginning of that split, also when it is mended, until both daemons run and could notice.
+    unheard_since: Option<Timestamp>,
     /// Since when one of the two daemons has not heard the other, whatever the reason.
     apart_since: Option<Timestamp>,
     calm_since: Option<Timestamp>,
@@ -178,7 +180,7 @@ pub(crate) fn update(site: &mut Site) {
     if site.is_pair() {
         pair(&mut excuse, site);
     } else {
-        (excuse.split_since, excuse.apart_since) = (None, None);
+        (excuse.split_since, excuse.unheard_since, excuse.apart_since) = (None, None, None);
     }
     calm(&mut excuse, site);
     truth(&mut excuse, site);
@@ -191,11 +193,12 @@ fn pair(excuse: &mut Excuse, site: &Site) {
     let powered = a.powered && b.powered;
     let together = site.together(0, 1);
     let patience = site.layout.timing.deadtime * 3 / 4;
-    if !powered || together {
-        excuse.split_since = None;
-        excuse.reached.fill(false);
-    } else {
-        let since = *excuse.split_since.get_or_insert(now);
+    let apart = powered && !(together && a.awake() && b.awake());
+    excuse.unheard_since = excuse.unheard_since.or((!together).then_some(now)).filter(|_| apart);
+    // Who stood still in a split sends no heartbeat when it is mended: only the network of its addresses can show it.
+    let shows = together && site.reaches(0, 1, 0) && site.reaches(1, 0, 0);
+    excuse.split_since = excuse.unheard_since.filter(|_| !shows);
+    if let Some(since) = excuse.split_since {
         for (node, machine) in site.machines.iter().enumerate() {
             // Who has gone on alone is bound by no ping node any more (section 3).
             let alone = machine.stated.as_ref().is_some_and(|it| it.voters == 1);
@@ -217,8 +220,9 @@ fn pair(excuse: &mut Excuse, site: &Site) {
             excuse.whole = true;
             excuse.runs = vec![a.run, b.run];
         }
+    } else {
+        excuse.reached.fill(false);
     }
-    let apart = powered && !(together && a.awake() && b.awake());
     excuse.apart_since = if apart { excuse.apart_since.or(Some(now)) } else { None };
     let absent = excuse.apart_since.is_some_and(|at| now.since(at) > patience);
     excuse.whole &= excuse.runs == [a.run, b.run] && a.awake() && b.awake();

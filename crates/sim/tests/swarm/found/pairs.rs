@@ -360,3 +360,20 @@ fn a_thawed_owner_takes_its_address_back_before_it_counts_the_other_one_as_silen
          run 827738us",
     );
 }
+
+#[test]
+fn a_split_that_is_mended_beside_a_frozen_machine_goes_on_for_the_other_one() {
+    // Section 8, 1: neither a heartbeat nor the wire shows the owner, and nothing protects this pair.
+    must_be_well(
+        1_005_031_070,
+        "start a
+         start b
+         run 268135us
+         split a
+         run 135705us
+         freeze a
+         heal
+         cut a b 0
+         run 497853us",
+    );
+}
