@@ -34,7 +34,7 @@ impl Checker for Agreement {
         match seen {
             Seen::Act(Act::Restore(node)) => _ = self.put_back.insert(*node),
             // No record changes and says nothing: there is a write at least.
-            Seen::Outputs { node, count } if *count > 0 => {
+            Seen::Outputs { node, count, .. } if *count > 0 => {
                 self.note(site, *node);
                 if site.machines[*node].held.is_empty() {
                     self.settle(site, *node, blame);

@@ -13,7 +13,8 @@ const OUTPUTS_MAX: usize = 3000;
 /// Inputs of one node in a second beyond which machines keep each other busy, for each two of them and with a keepalive of
 /// 50 ms.
 const INPUTS_MAX: u32 = 400;
-/// Writes of one node in a second beyond which something is decided over and over.
+/// Writes that one node orders in a second beyond which something is decided over and over. A disk that hung ends those of
+/// many seconds in one.
 const WRITES_MAX: u32 = 250;
 /// What is decided of one machine that joins, or of one group that starts: more of them may come up within a second.
 const WRITES_EACH: u32 = 6;
@@ -74,7 +75,7 @@ impl Checker for Bounds {
 
     fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
         match seen {
-            Seen::Outputs { node, count } => {
+            Seen::Outputs { node, count, writes } => {
                 let inputs = in_this_second(&mut self.inputs, site.now, *node);
                 let nodes = site.machines.len() as u32;
                 let oftener = (ms(50).as_micros() / site.layout.timing.keepalive.as_micros().max(1)).max(1) as u32;
@@ -84,14 +85,16 @@ impl Checker for Bounds {
                 if *count > OUTPUTS_MAX {
                     blame.that(format!("{count} outputs of one input on {}", site.name(*node)));
                 }
+                for _ in 0..*writes {
+                    let writes = in_this_second(&mut self.writes, site.now, *node);
+                    let groups = site.layout.variants.iter().map(Vec::len).max().unwrap_or(0);
+                    let most = WRITES_MAX.max(WRITES_EACH * (site.machines.len() + groups) as u32);
+                    if exceeds(writes, most) {
+                        blame.that(format!("{} orders {writes} writes within a second", site.name(*node)));
+                    }
+                }
             }
             Seen::Written { node } => {
-                let writes = in_this_second(&mut self.writes, site.now, *node);
-                let groups = site.layout.variants.iter().map(Vec::len).max().unwrap_or(0);
-                let most = WRITES_MAX.max(WRITES_EACH * (site.machines.len() + groups) as u32);
-                if exceeds(writes, most) {
-                    blame.that(format!("{} writes {writes} times within a second", site.name(*node)));
-                }
                 let disk = &site.machines[*node].disk;
                 if disk.log.len() > LINES_MAX || disk.state.as_ref().is_some_and(|state| state.len() > STATE_MAX) {
                     blame.that(format!("the state of {} grows without bound", site.name(*node)));

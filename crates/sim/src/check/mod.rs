@@ -92,6 +92,8 @@ pub enum Seen<'a> {
         node: usize,
         /// How many.
         count: usize,
+        /// Of those: orders to write.
+        writes: usize,
     },
     /// A daemon was woken by its own deadline.
     Deadline {

@@ -51,7 +51,7 @@ impl World {
         if let Some(moments) = self.moments.as_mut().filter(|known| eventful && known.last() != Some(&self.site.now)) {
             moments.push(self.site.now);
         }
-        let count = out.len();
+        let (count, writes) = (out.len(), out.iter().filter(|it| matches!(it, Output::Persist { .. })).count());
         // What a step says and what it orders is one moment: the checkers hear the reason first.
         let written = out.iter().rposition(|output| matches!(output, Output::Persist { .. })).map_or(0, |at| at + 1);
         out[written..].sort_by_key(|output| !matches!(output, Output::Event(_)));
@@ -76,7 +76,7 @@ impl World {
         if self.site.mutant == Some(Mutant::DeadlineSpins) && node == 0 && self.complaints.is_empty() {
             self.site.machines[node].due = Some(self.site.now);
         }
-        self.see(&Seen::Outputs { node, count });
+        self.see(&Seen::Outputs { node, count, writes });
     }
 
     fn offer(&mut self, node: usize, output: Output) {
