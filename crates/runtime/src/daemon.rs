@@ -224,9 +224,11 @@ fn store(mut storage: Storage, post: Post, realtime: Option<u8>) -> io::Result<m
     let (sender, receiver) = mpsc::channel::<Persist>();
     std::thread::Builder::new().name("storage".into()).stack_size(STACK).spawn(move || {
         urgent::here(realtime);
-        for persist in receiver {
-            let result = storage.persist(persist.state.as_deref(), &persist.log);
-            post.send(News::Persisted(persist.ticket, result));
+        while let Ok(first) = receiver.recv() {
+            // All that waits is one write: a slow disk costs its time once, not once for each.
+            let (tickets, all) = Persist::together(first, receiver.try_iter());
+            let result = storage.persist(all.state.as_deref(), &all.log);
+            tickets.into_iter().for_each(|ticket| post.send(News::Persisted(ticket, result.clone())));
         }
     })?;
     Ok(sender)

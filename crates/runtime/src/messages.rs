@@ -30,6 +30,22 @@ pub(crate) struct Persist {
     pub(crate) log: Vec<String>,
 }
 
+impl Persist {
+    /// One that leaves on the disk what these leave one after the other, and their tickets.
+    pub(crate) fn together(mut first: Persist, later: impl Iterator<Item = Persist>) -> (Vec<u64>, Persist) {
+        let mut tickets = vec![first.ticket];
+        for next in later {
+            tickets.push(next.ticket);
+            match next.state {
+                // It empties the log.
+                Some(_) => first = next,
+                None => first.log.extend(next.log),
+            }
+        }
+        (tickets, first)
+    }
+}
+
 /// Files that are taken over, with what was opened for them beforehand.
 pub(crate) struct Reloaded {
     pub(crate) config: Config,
@@ -112,5 +128,25 @@ impl Mailbox {
 impl AsFd for Mailbox {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.woken.as_fd()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// R-LEDGER-3. Harm: lines of an older state stand behind a newer one, or somebody waits for ever for a ticket.
+    #[test]
+    fn writes_that_wait_leave_together_what_they_would_leave_in_turn() {
+        let write = |ticket, state: Option<&str>, line: &str| Persist {
+            ticket,
+            state: state.map(Draft::from),
+            log: vec![line.to_owned()],
+        };
+        let later = [write(2, None, "b"), write(3, Some("new"), "c"), write(4, None, "d")];
+        let (tickets, all) = Persist::together(write(1, Some("old"), "a"), later.into_iter());
+        assert_eq!((tickets, all.state.as_deref(), all.log.concat()), (vec![1, 2, 3, 4], Some("new"), "cd".into()));
+        let (_, all) = Persist::together(write(1, None, "a"), [write(2, None, "b")].into_iter());
+        assert_eq!((all.state.as_deref(), all.log.concat()), (None, "ab".into()));
     }
 }
