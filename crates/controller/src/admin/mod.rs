@@ -20,6 +20,7 @@ use crate::requests::names::{self, Named};
 use crate::requests::{Goal, Requests, Wish};
 use hearth_cib::{ClearSubject, Entry, Record};
 use hearth_control::{Reply, Which};
+use hearth_scheduler::Alive;
 use hearth_types::{GroupId, GroupSpec, NodeName, Timestamp, plain_name};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -139,13 +140,24 @@ pub(crate) fn changeable<'a>(cluster: &'a Cluster, lease: &Lease, epoch: &EpochS
 /// Why a group would not move.
 struct Stays {
     reason: String,
+    help: Help,
+}
+
+/// What would let it move.
+enum Help {
     /// Nodes that could not run it.
-    unable: BTreeSet<NodeName>,
+    Unable(BTreeSet<NodeName>),
+    /// An earlier move of that group, which holds it.
+    Clear(GroupId),
 }
 
 impl Stays {
     fn refused(&self, cluster: &Cluster) -> Reply {
-        refused(self.reason.clone(), Some(&cluster.way_to_move(&self.unable)), false)
+        let help = match &self.help {
+            Help::Unable(nodes) => cluster.way_to_move(nodes),
+            Help::Clear(group) => format!("`hearth clear {group}` ends that move; or move {group} itself"),
+        };
+        refused(self.reason.clone(), Some(&help), false)
     }
 }
 
@@ -163,7 +175,7 @@ impl Dc {
     ) -> Result<BTreeSet<GroupId>, Stays> {
         let Some(mut next) = cluster.ledger.record().cloned() else { return Ok(BTreeSet::new()) };
         if let Err(rejection) = next.apply(next.applied.next(), entry) {
-            return Err(Stays { reason: rejection.to_string(), unable: BTreeSet::new() });
+            return Err(Stays { reason: rejection.to_string(), help: Help::Unable(BTreeSet::new()) });
         }
         let mut alive = self.alive(cluster);
         if let Goal::To(node) = goal {
@@ -173,14 +185,8 @@ impl Dc {
         if !alive.rules.is_empty() && !hearth_scheduler::plan(&next, &alive).actions.is_empty() {
             return Ok(BTreeSet::new());
         }
-        let moves =
-            hearth_scheduler::plan_for(&next, &alive, groups).into_iter().filter_map(|action| match action.entry {
-                Entry::Unassign { group, .. } | Entry::Assign { group, .. } | Entry::Migrate { group, .. } => {
-                    Some(group)
-                }
-                _ => None,
-            });
-        let moves: BTreeSet<GroupId> = moves.collect();
+        let actions = hearth_scheduler::plan_for(&next, &alive, groups);
+        let moves: BTreeSet<&GroupId> = actions.iter().filter_map(|action| moved(&action.entry)).collect();
         let is_there = |group: &GroupId| {
             let at = next.assignments.get(group);
             at.is_some_and(|at| goal.is_met_by(&at.node, next.model.group(group)))
@@ -197,6 +203,10 @@ impl Dc {
             return Ok(stay.into_iter().cloned().collect());
         };
         // Only who is refused asks why.
+        if let Some((other, by)) = earlier_move(&next, &alive, groups) {
+            let reason = format!("{stays} would not move: resources.crm ties it to {other}, which was moved ({by})");
+            return Err(Stays { reason, help: Help::Clear(other) });
+        }
         let plan = hearth_scheduler::plan(&next, &alive);
         let Some(placement) = plan.placements.iter().find(|placement| placement.group == *stays) else {
             return Ok(BTreeSet::new());
@@ -205,7 +215,35 @@ impl Dc {
             placement.alternatives.iter().map(|other| format!("{}: {}", other.node, other.against)).collect();
         let against = if against.is_empty() { placement.reason.clone() } else { against.join("; ") };
         let unable = placement.alternatives.iter().filter(|other| !other.could_run).map(|other| other.node.clone());
-        Err(Stays { reason: format!("{stays} would not move ({against})"), unable: unable.collect() })
+        Err(Stays { reason: format!("{stays} would not move ({against})"), help: Help::Unable(unable.collect()) })
+    }
+}
+
+/// Another group without whose earlier move something would follow from this one, and who ordered that.
+fn earlier_move(record: &Record, alive: &Alive, groups: &[GroupId]) -> Option<(GroupId, String)> {
+    if alive.rules.is_empty() {
+        return None;
+    }
+    let others: Vec<_> = record.placements.iter().filter(|(group, _)| !groups.contains(group)).collect();
+    let stays_without = |count: &usize| {
+        let mut record = record.clone();
+        others[..*count].iter().for_each(|(group, _)| drop(record.placements.remove(*group)));
+        let plan = hearth_scheduler::plan(&record, alive);
+        // What has to stop before it lets it wait.
+        let waits = plan.placements.iter().filter(|it| it.blocked.is_some()).map(|it| &it.group);
+        !plan.actions.iter().filter_map(|action| moved(&action.entry)).chain(waits).any(|it| groups.contains(it))
+    };
+    // By halves, for each try is a plan.
+    let needed = (0..=others.len()).collect::<Vec<_>>().partition_point(stays_without);
+    let (group, placement) = others.get(needed.checked_sub(1)?)?;
+    Some(((*group).clone(), placement.by.clone()))
+}
+
+/// The group that an entry gives another place.
+fn moved(entry: &Entry) -> Option<&GroupId> {
+    match entry {
+        Entry::Unassign { group, .. } | Entry::Assign { group, .. } | Entry::Migrate { group, .. } => Some(group),
+        _ => None,
     }
 }
 

@@ -1,7 +1,7 @@
 //! The right to be promoted by resources.crm: whatever befalls the machines, never two have it, and one gets it again.
 
 use crate::by_file::cluster;
-use hearth_control::{Request, Which};
+use hearth_control::{Reply, Request, Which};
 use hearth_sim::layout::ms;
 use hearth_sim::{Act, World};
 
@@ -52,4 +52,29 @@ fn a_standby_ends_when_all_that_can_move_has_moved() {
     assert_ne!(holder(&world), first);
     let open: Vec<_> = world.site.orders.values().filter(|order| !order.done).collect();
     assert!(open.is_empty(), "{open:?}");
+}
+
+/// Harm: a move is refused for scores that stand in no file: they are those of an earlier move, which nobody names.
+#[test]
+fn a_move_that_an_earlier_one_stands_against_names_that() {
+    let crm = "primitive web Dummy\nprimitive db Dummy\nprimitive mail Dummy\ncolocation together inf: web db\n\
+        location home db 10: a\nlocation post mail 10: a\nrsc_defaults resource-stickiness=100\n";
+    let mut world = cluster(crm, 2, 1, None);
+    let mut order = |request: Request| {
+        let token = world.request(0, request);
+        world.run(ms(2000));
+        world.site.machines[0].replies[&token].clone()
+    };
+    let to =
+        |name: &str, to: &str| Request::Move { name: Some(name.into()), from: None, to: Some(to.into()), wait: true };
+    for name in ["mail", "db"] {
+        assert!(matches!(order(to(name, "b")), Reply::Done { .. }), "{name}");
+    }
+    let answer = order(to("web", "a"));
+    let Reply::Refused { reason, help, .. } = answer else { panic!("{answer:?}") };
+    assert!(reason.starts_with("web would not move: resources.crm ties it to db, which was moved ("), "{reason}");
+    assert_eq!(help.as_deref(), Some("`hearth clear db` ends that move; or move db itself"));
+    order(Request::Clear { resource: Some("db".into()) });
+    assert!(matches!(order(to("web", "a")), Reply::Done { .. }));
+    assert_eq!(world.site.running_on(&"web".into()), [0]);
 }
