@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use hearth_cib::{Entry, Record};
 use hearth_config::ListChange;
 use hearth_ledger::LedgerMessage;
-use hearth_types::{Incarnation, NodeName};
+use hearth_types::{Incarnation, Index, NodeName};
 use hearth_wire::is_shallow;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -46,6 +46,9 @@ pub(crate) enum PeerMessage {
         run: Incarnation,
         /// Its number.
         number: u64,
+        /// What its agent has said meanwhile stands in the record up to here.
+        #[serde(default)]
+        known: Option<Known>,
     },
     /// For the DC, from a node that does not hear it (R-LEDGER-2).
     Relay {
@@ -73,7 +76,14 @@ pub(crate) struct Notice {
     pub is_done: bool,
     /// What agents are told of all copies, as arguments.
     pub words: Vec<String>,
+    /// What agents have said before it stands in the record up to here.
+    #[serde(default)]
+    pub known: Option<Known>,
 }
+
+/// How far the record of a node has come: number of the epoch, and index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Known(u64, Index);
 
 impl PeerMessage {
     /// What came over a channel; none if it is nothing that a peer says. What is nested too deep is not decoded: that
@@ -109,6 +119,11 @@ impl PeerMessage {
 }
 
 impl Cluster {
+    /// None, which is less than all else: there is no record.
+    pub(crate) fn known(&self) -> Option<Known> {
+        self.ledger.record().map(|record| Known(record.epoch.number, record.applied))
+    }
+
     /// Proposes what a peer repeats until it is decided: what is under way already is not proposed again.
     pub(crate) fn propose_once(&mut self, entry: Entry) {
         let Some(record) = self.pending_record.as_ref().or(self.ledger.record()) else { return };

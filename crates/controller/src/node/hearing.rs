@@ -162,11 +162,9 @@ impl Node {
                 }
             }
             PeerMessage::Private(all) => self.resources.attributes.take_private(from, all),
-            PeerMessage::Notice(notice) => {
-                self.resources.hear(&self.cluster, &mut self.agreement, &mut self.fx, from, *notice);
-            }
-            PeerMessage::NoticeHeard { run, number } => {
-                self.resources.notices.take_answer(&self.cluster, from, run, number);
+            PeerMessage::Notice(notice) => self.resources.notices.take_notice(now, from, *notice),
+            PeerMessage::NoticeHeard { run, number, known } => {
+                self.resources.notices.take_answer(&self.cluster, from, (run, number), known);
             }
             PeerMessage::Relay { origin, message } => {
                 if let Some(message) = self.agreement.relay(&self.cluster, from, &origin, *message) {

@@ -9,7 +9,7 @@ use hearth_types::{OpAction, ResourceId, Timestamp};
 impl Node {
     pub(super) fn tell(&mut self, now: Timestamp, input: ExecutorInput<'_>) {
         if let ExecutorInput::OpFinished(result) = &input
-            && self.resources.take_told(&self.cluster, &mut self.agreement, &mut self.fx, now, result)
+            && self.resources.take_told(&self.cluster, &mut self.fx, now, result)
         {
             return;
         }

@@ -3,9 +3,13 @@
 //!
 //! Whoever does the operation asks all nodes that run a copy, and waits for each until its agent has ended, or the node is
 //! silent or runs another daemon. What an agent answers changes nothing.
+//!
+//! Neither question nor answer overtakes the attributes that agents have set before it: it is sent when the record has them,
+//! and counts when the record of the other node has come as far. Why: MariaDB's agent names the new primary in an attribute,
+//! which all others read when they hear of the promotion.
 
 use crate::agreement::Agreement;
-use crate::agreement::message::{Notice, PeerMessage};
+use crate::agreement::message::{Known, Notice, PeerMessage};
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::resources::Resources;
@@ -27,6 +31,8 @@ const FIRST: u64 = 1 << 62;
 const REPEAT: Duration = Duration::from_secs(1);
 /// Nobody is waited for longer: an agent ends before, by its timeout.
 const LONGEST: Duration = Duration::from_secs(600);
+/// Nor longer for attributes: a node that can have nothing agreed still has to stop its copy.
+const AGREED_WITHIN: Duration = Duration::from_secs(5);
 /// Answers that are kept for whoever asks again.
 const KEPT: usize = 64;
 
@@ -40,6 +46,19 @@ struct Asked {
     missing: Option<BTreeMap<NodeName, Incarnation>>,
     said_at: Timestamp,
     since: Timestamp,
+    /// How far the records of those who answered had come, and when the last one did.
+    #[serde(default)]
+    answers: (Option<Known>, Timestamp),
+}
+
+/// One that waits here for attributes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Held {
+    from: NodeName,
+    notice: Notice,
+    /// The agent has heard it, and the answer waits; else the agent does.
+    is_told: bool,
+    since: Timestamp,
 }
 
 /// What is being told, here and to others.
@@ -49,6 +68,8 @@ pub(crate) struct Notices {
     asked: Vec<Asked>,
     /// What agents of this node are hearing now, and who waits for that.
     here: Vec<(OpId, NodeName, Notice)>,
+    #[serde(default)]
+    held: Vec<Held>,
     answered: VecDeque<(NodeName, Incarnation, u64)>,
     /// Who was demoted last, until another one is promoted: agents take both for one switch.
     demoted: BTreeMap<String, NodeName>,
@@ -57,14 +78,31 @@ pub(crate) struct Notices {
 impl Notices {
     /// Whether nobody waits for anybody.
     pub(crate) fn rest(&self) -> bool {
-        self.asked.is_empty() && self.here.is_empty()
+        self.asked.is_empty() && self.here.is_empty() && self.held.is_empty()
     }
 
     /// A node has told its copy.
-    pub(crate) fn take_answer(&mut self, cluster: &Cluster, from: &NodeName, run: Incarnation, number: u64) {
+    pub(crate) fn take_answer(
+        &mut self,
+        cluster: &Cluster,
+        from: &NodeName,
+        (run, number): (Incarnation, u64),
+        known: Option<Known>,
+    ) {
         let is_it = |asked: &&mut Asked| run == cluster.incarnation && asked.notice.number == number;
-        if let Some(missing) = self.asked.iter_mut().find(is_it).and_then(|asked| asked.missing.as_mut()) {
-            missing.remove(from);
+        if let Some(asked) = self.asked.iter_mut().find(is_it)
+            && asked.missing.as_mut().is_some_and(|missing| missing.remove(from).is_some())
+        {
+            asked.answers = (asked.answers.0.max(known), cluster.last_wake_at);
+        }
+    }
+
+    /// The copy of this node is to hear it.
+    pub(crate) fn take_notice(&mut self, now: Timestamp, from: &NodeName, notice: Notice) {
+        let here = self.here.iter().map(|(_, asks, it)| (asks, it));
+        let mut all = here.chain(self.held.iter().map(|held| (&held.from, &held.notice)));
+        if !all.any(|(asks, it)| asks == from && (it.run, it.number) == (notice.run, notice.number)) {
+            self.held.push(Held { from: from.clone(), notice, is_told: false, since: now });
         }
     }
 }
@@ -114,13 +152,13 @@ impl Resources {
         let notices = &mut self.notices;
         notices.number += 1;
         let (run, number, node) = (cluster.incarnation, notices.number, cluster.local.clone());
-        let notice = Notice { run, number, of, operation: operation.to_owned(), node, is_done, words };
+        let notice = Notice { run, number, of, operation: operation.to_owned(), node, is_done, words, known: None };
         if !is_done {
             // What it waited for before is not to be done any more.
             notices.asked.retain(|asked| asked.waits.as_ref().is_none_or(|(other, _)| *other != resource));
         }
         let waits = (!is_done).then_some((resource, action));
-        notices.asked.push(Asked { notice, waits, missing: None, said_at: now, since: now });
+        notices.asked.push(Asked { notice, waits, missing: None, said_at: now, since: now, answers: (None, now) });
     }
 
     /// What the agent of a copy is told of all of them, by the state before that operation.
@@ -197,8 +235,12 @@ impl Resources {
             // What is here is stopped at once: nothing stands before that (R-LEASE-5).
             fx.out.extend(self.notices.here.iter().map(|(id, ..)| Output::CancelOp(*id)));
             self.notices.asked.clear();
+            for Held { from, notice, .. } in std::mem::take(&mut self.notices.held) {
+                self.notices.answer(cluster, agreement, &from, &notice);
+            }
             return None;
         }
+        self.go_on_with_held(cluster, agreement, fx, now);
         let mut at = 0;
         while let Some(asked) = self.notices.asked.get(at) {
             // One after the other: what follows from the first is to be seen by the second.
@@ -213,6 +255,23 @@ impl Resources {
             at += 1;
         }
         None
+    }
+
+    /// Tells agents, and answers for them, where attributes are not waited for any more.
+    fn go_on_with_held(&mut self, cluster: &Cluster, agreement: &mut Agreement, fx: &mut Effects, now: Timestamp) {
+        for held in std::mem::take(&mut self.notices.held) {
+            let waits = match held.is_told {
+                true => !self.attributes.are_agreed(cluster, now),
+                false => cluster.known() < held.notice.known,
+            };
+            if waits && now < held.since + AGREED_WITHIN {
+                self.notices.held.push(held);
+            } else if held.is_told {
+                self.notices.answer(cluster, agreement, &held.from, &held.notice);
+            } else {
+                self.hear(cluster, agreement, fx, &held.from, held.notice);
+            }
+        }
     }
 
     /// Whether all copies have heard it; those that have not are told.
@@ -231,6 +290,12 @@ impl Resources {
             false => cluster.members.peer(node).filter(|peer| speaks && peer.is_alive())?.incarnation,
         };
         let is_new = asked.missing.is_none();
+        if is_new {
+            if !self.attributes.are_agreed(cluster, now) && now < asked.since + AGREED_WITHIN {
+                return false;
+            }
+            asked.notice.known = cluster.known();
+        }
         let mut missing = asked.missing.take().unwrap_or_else(|| {
             let copies = cluster.ledger.record().map(|record| copies(cluster, record, &asked.notice.of));
             let runs = copies.into_iter().flatten().filter(|(node, runs, _)| *runs || **node == cluster.local);
@@ -250,11 +315,13 @@ impl Resources {
         if own {
             self.hear(cluster, agreement, fx, &cluster.local, notice);
         }
-        self.notices.asked[at].missing.as_ref().is_some_and(BTreeMap::is_empty)
+        let Asked { missing, answers: (known, last_at), .. } = &self.notices.asked[at];
+        missing.as_ref().is_some_and(BTreeMap::is_empty)
+            && (cluster.known() >= *known || now >= *last_at + AGREED_WITHIN)
     }
 
     /// The copy of this node is told, if it runs.
-    pub(crate) fn hear(
+    fn hear(
         &mut self,
         cluster: &Cluster,
         agreement: &mut Agreement,
@@ -262,11 +329,7 @@ impl Resources {
         from: &NodeName,
         notice: Notice,
     ) {
-        let (run, number) = (notice.run, notice.number);
-        if self.notices.here.iter().any(|(_, asks, it)| asks == from && (it.run, it.number) == (run, number)) {
-            return;
-        }
-        let is_known = self.notices.answered.contains(&(from.clone(), run, number));
+        let is_known = self.notices.answered.contains(&(from.clone(), notice.run, notice.number));
         match notice.operation.as_str() {
             "demote" if notice.is_done => drop(self.notices.demoted.insert(notice.of.clone(), notice.node.clone())),
             "promote" if notice.is_done => drop(self.notices.demoted.remove(&notice.of)),
@@ -276,7 +339,7 @@ impl Resources {
         let spec = cluster.ledger.record().and_then(|record| record.spec(&id));
         let runs = matches!(self.executor.local_state(&id), LocalState::Started | LocalState::Failed);
         let Some(spec) = spec.filter(|_| runs && !is_known) else {
-            return self.notices.answer(cluster, agreement, from, run, number);
+            return self.notices.answer(cluster, agreement, from, &notice);
         };
         let mut resource = ResourceSpec::clone(spec);
         let kind = if notice.is_done { "post" } else { "pre" };
@@ -297,14 +360,7 @@ impl Resources {
     }
 
     /// An operation ended. True if it was one that told an agent something.
-    pub(crate) fn take_told(
-        &mut self,
-        cluster: &Cluster,
-        agreement: &mut Agreement,
-        fx: &mut Effects,
-        now: Timestamp,
-        result: &OpResult,
-    ) -> bool {
+    pub(crate) fn take_told(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp, result: &OpResult) -> bool {
         let Some(at) = self.notices.here.iter().position(|(op, ..)| *op == result.id) else {
             return result.id.0 > FIRST;
         };
@@ -326,21 +382,22 @@ impl Resources {
                 text,
             );
         }
-        self.notices.answer(cluster, agreement, &from, notice.run, notice.number);
+        self.notices.held.push(Held { from, notice, is_told: true, since: now });
         true
     }
 }
 
 impl Notices {
-    fn answer(&mut self, cluster: &Cluster, agreement: &mut Agreement, to: &NodeName, run: Incarnation, number: u64) {
+    fn answer(&mut self, cluster: &Cluster, agreement: &mut Agreement, to: &NodeName, notice: &Notice) {
+        let (run, number, known) = (notice.run, notice.number, cluster.known());
         if *to == cluster.local {
-            return self.take_answer(cluster, to, run, number);
+            return self.take_answer(cluster, to, (run, number), known);
         }
         let answer = (to.clone(), run, number);
         if !self.answered.contains(&answer) {
             self.answered.push_back(answer);
             self.answered.drain(..self.answered.len().saturating_sub(KEPT));
         }
-        agreement.send_to(cluster, to, &PeerMessage::NoticeHeard { run, number });
+        agreement.send_to(cluster, to, &PeerMessage::NoticeHeard { run, number, known });
     }
 }

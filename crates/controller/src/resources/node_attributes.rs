@@ -111,6 +111,12 @@ impl Told {
         due.min()
     }
 
+    /// Whether the record has all that was said here and not held back for others to come.
+    pub(crate) fn are_agreed(&self, cluster: &Cluster, now: Timestamp) -> bool {
+        let lacks = |record: &Record| self.waiting.iter().any(|it| it.due_at <= now && record.is_news(&it.change));
+        !self.record_with_attributes(cluster).is_some_and(lacks)
+    }
+
     /// None: nothing waits, or an older daemon could not read it.
     fn record_with_attributes<'a>(&self, cluster: &'a Cluster) -> Option<&'a Record> {
         cluster.ledger.record().filter(|record| record.wire_version >= ATTRIBUTES_FROM && !self.waiting.is_empty())

@@ -21,6 +21,7 @@ mod lies;
 mod migration;
 mod more_nodes;
 mod mounts;
+mod notices;
 mod pace;
 mod pairs;
 mod pills;
