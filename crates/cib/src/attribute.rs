@@ -72,6 +72,11 @@ impl Attributes {
         self.values.get(&(of.clone(), String::from(name))).map(String::as_str)
     }
 
+    /// Number of the newest entry that was applied of that run of a node; 0: none.
+    pub fn said_by(&self, node: &NodeName, incarnation: Incarnation) -> u64 {
+        self.said.get(node).filter(|(run, _)| *run == incarnation).map_or(0, |(_, number)| *number)
+    }
+
     /// All of them: whose, name, value.
     pub fn iter(&self) -> impl Iterator<Item = (&Holder, &str, &str)> {
         self.values.iter().map(|((of, name), value)| (of, name.as_str(), value.as_str()))
@@ -109,8 +114,7 @@ impl Record {
         if node.incarnation != incarnation {
             return Err(Rejection::Incarnation { node: by.clone(), known: node.incarnation, named: incarnation });
         }
-        let seen = self.attributes.said.get(by).filter(|(run, _)| *run == incarnation).map_or(0, |(_, seen)| *seen);
-        if number <= seen {
+        if number <= self.attributes.said_by(by, incarnation) {
             return Err(Rejection::AttributesKnown { node: by.clone() });
         }
         let news: Vec<&AttributeChange> = changes.iter().filter(|change| self.is_news(change)).collect();

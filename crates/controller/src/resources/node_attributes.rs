@@ -42,6 +42,9 @@ struct Waiting {
     due_at: Timestamp,
     /// Since when the record has had that value.
     shown_since: Option<Timestamp>,
+    /// Number of the first entry that has said it.
+    #[serde(default)]
+    said_in: Option<u64>,
 }
 
 /// One order of an agent.
@@ -61,9 +64,9 @@ impl Told {
             Some(known) => {
                 // The first one says how long others may come.
                 let due_at = if known.shown_since.is_some() { due_at } else { known.due_at.min(due_at) };
-                *known = Waiting { change, due_at, shown_since: None };
+                *known = Waiting { change, due_at, shown_since: None, said_in: None };
             }
-            None => self.waiting.push(Waiting { change, due_at, shown_since: None }),
+            None => self.waiting.push(Waiting { change, due_at, shown_since: None, said_in: None }),
         }
     }
 }
@@ -218,13 +221,17 @@ impl Told {
     pub(crate) fn tell_attributes(&mut self, cluster: &mut Cluster, agreement: &mut Agreement, now: Timestamp) {
         let Some(record) = self.record_with_attributes(cluster).cloned() else { return };
         let local = &cluster.local;
+        let applied = record.attributes.said_by(local, cluster.incarnation);
         self.waiting.retain_mut(|it| {
             let AttributeChange { of, name, value } = &it.change;
             let shows = record.attributes.get(of, name) == value.as_deref();
             it.shown_since = shows.then(|| it.shown_since.unwrap_or(now));
             // Of another node's run that is over nothing is to be said to its next one.
             let is_over = matches!(of, Holder::Run(node) if node != local && !record.is_admitted(node));
-            !is_over && it.shown_since.is_none_or(|since| now < since + SETTLED)
+            // Once it was applied, another value is somebody's newer word. Only with a lost node its own are forgotten.
+            let is_own = *of == Holder::Run(local.clone()) && record.attributes.get(of, name).is_none();
+            let is_overruled = !shows && !is_own && it.said_in.is_some_and(|number| number <= applied);
+            !is_over && !is_overruled && it.shown_since.is_none_or(|since| now < since + SETTLED)
         });
         let due = self.waiting.iter().filter(|it| it.shown_since.is_none() && it.due_at <= now);
         let changes: Vec<AttributeChange> = due.map(|it| &it.change).filter(|it| record.is_news(it)).cloned().collect();
@@ -232,6 +239,11 @@ impl Told {
             return;
         }
         self.number += 1;
+        for it in &mut self.waiting {
+            if changes.contains(&it.change) {
+                it.said_in = it.said_in.or(Some(self.number));
+            }
+        }
         (self.said, self.said_at) = (changes.clone(), now);
         let (node, incarnation, number) = (cluster.local.clone(), cluster.incarnation, self.number);
         agreement.submit(cluster, vec![Entry::Attributes { node, incarnation, number, changes }]);

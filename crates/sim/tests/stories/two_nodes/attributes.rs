@@ -109,3 +109,24 @@ fn what_is_kept_in_memory_alone_is_known_to_the_other_node() {
     cluster.run(ms(3000));
     assert!(!known(&cluster), "what it kept in memory is gone with it");
 }
+
+/// R-LEDGER-9. Harm: MariaDB is promoted on b right after a, a says again that it is the primary, and replicates from itself.
+#[test]
+fn a_word_is_not_said_again_over_the_newer_one_of_another_node() {
+    let of = AttributeOf::Set { set: "replication".to_owned() };
+    let primary = |cluster: &Cluster, at: usize| {
+        cluster.status(at).attributes.into_iter().find(|view| view.of == of && !view.waits).map(|view| view.value)
+    };
+    for (first, second) in [(A, B), (B, A)] {
+        let mut cluster = pair();
+        for node in [first, second] {
+            let (name, value) = ("primary".to_owned(), Some(NAMES[node].to_owned()));
+            cluster.request(node, Request::Attribute { of: of.clone(), name, value, delay_ms: 0 });
+            cluster.run(ms(200));
+        }
+        for _ in 0..50 {
+            assert_eq!([A, B].map(|at| primary(&cluster, at)), [(); 2].map(|()| Some(NAMES[second].to_owned())));
+            cluster.run(ms(100));
+        }
+    }
+}
