@@ -25,6 +25,8 @@ pub struct Quarantine {
     failed: BTreeMap<(usize, ResourceId), Vec<Timestamp>>,
     /// The same since the beginning.
     ever: BTreeSet<(usize, ResourceId)>,
+    /// How many daemons were started. A slow power switch restarts a machine long after the act.
+    started: u64,
     /// Losses of a machine.
     lost: BTreeMap<usize, Vec<Timestamp>>,
     /// Machines with the run in which each was lost.
@@ -39,6 +41,10 @@ impl Checker for Quarantine {
     }
 
     fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
+        let started = site.machines.iter().map(|machine| machine.run).sum();
+        if std::mem::replace(&mut self.started, started) != started {
+            self.failed.clear();
+        }
         match seen {
             Seen::Act(act) => {
                 self.not_tried(site, blame);
