@@ -35,8 +35,8 @@ pub struct AddressAgent {
     absent: Mutex<BTreeSet<IpAddr>>,
     lists: Arc<Mirror>,
     pub(super) handover: Handover,
-    /// The first end of a lifetime after the last renewal of all, and how often anything had been changed before that.
-    renewed: Mutex<Option<(Instant, u64)>>,
+    /// What was renewed last.
+    renewed: Mutex<Option<renewal::Queue>>,
 }
 
 impl AddressAgent {

@@ -86,7 +86,8 @@ impl Held {
         self.changes.load(Ordering::Relaxed)
     }
 
-    fn guard(&self) -> MutexGuard<'_, BTreeMap<IpAddr, HeldAddress>> {
+    /// All of them, for a renewal: that is no change which another renewal must know.
+    pub(crate) fn guard(&self) -> MutexGuard<'_, BTreeMap<IpAddr, HeldAddress>> {
         // The map is whole between any two statements, so a panic elsewhere spoils nothing.
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -171,19 +171,21 @@ fn lifetimes_that_last_for_a_while_are_renewed_a_few_at_a_time() {
         agent.start(spec, Some(60 * second), None).unwrap();
     }
     let all: Vec<&AddressSpec> = specs.iter().collect();
-    let renewed = |lifetime: u32, enough: Duration| {
-        assert!(agent.renew_all(&all, lifetime * second, enough, now() + second).is_empty());
+    let longer_than = |seconds: u32| {
         let shown = listed();
         let left = shown.split("valid_lft ").filter_map(|rest| rest.split_once("sec")?.0.parse::<u32>().ok());
-        left.filter(|left| *left > lifetime - 50).count()
+        left.filter(|left| *left > seconds).count()
     };
-    assert!(!agent.is_renewed(30 * second), "never");
-    assert_eq!(renewed(200, 70 * second), 32);
-    assert!(!agent.is_renewed(70 * second));
-    assert_eq!(renewed(200, 70 * second), 40);
-    renewed(200, 70 * second);
-    assert!(agent.is_renewed(70 * second) && !agent.is_renewed(210 * second));
-    assert_eq!(renewed(300, 500 * second), 40, "half of what is enough is not left");
+    let again = |lifetime: u32, enough: u32| agent.renew_again(lifetime * second, enough * second, now() + second);
+    assert_eq!(again(200, 70), None, "never");
+    assert!(agent.renew_all(&all, 200 * second, 70 * second, now() + second).is_empty());
+    assert_eq!(longer_than(150), 32);
+    assert_eq!((again(200, 70), longer_than(150)), (Some(Vec::new()), 40));
+    assert_eq!((again(300, 70), longer_than(250)), (Some(Vec::new()), 0), "enough is left");
+    assert_eq!((again(300, 500), longer_than(250)), (Some(Vec::new()), 40), "half of what is enough is not left");
+    let late = agent.renew_again(400 * second, Duration::MAX, now()).unwrap();
+    assert_eq!((late.len(), longer_than(350)), (40, 0), "the right has ended");
+    assert_eq!((again(400, 700), longer_than(350)), (Some(Vec::new()), 40), "they are tried again");
     agent.withdraw(specs[0].ip).unwrap();
-    assert!(!agent.is_renewed(70 * second), "something has changed");
+    assert_eq!(again(200, 70), None, "something has changed");
 }

@@ -71,8 +71,8 @@ pub(crate) trait Addresses {
         enough: Duration,
         not_after: Timestamp,
     ) -> Vec<String>;
-    /// As [`AddressAgent::is_renewed`].
-    fn is_renewed(&self, enough: Duration) -> bool;
+    /// As [`AddressAgent::renew_again`].
+    fn renew_again(&self, lifetime: Duration, enough: Duration, not_after: Timestamp) -> Option<Vec<String>>;
     /// As [`AddressAgent::the_machines_own`].
     fn the_machines_own(&self, ips: &[IpAddr]) -> BTreeSet<IpAddr>;
     /// As [`AddressAgent::behind_directors`].
@@ -94,8 +94,8 @@ impl Addresses for AddressAgent {
         self.renew_all(addresses, lifetime, enough, not_after)
     }
 
-    fn is_renewed(&self, enough: Duration) -> bool {
-        AddressAgent::is_renewed(self, enough)
+    fn renew_again(&self, lifetime: Duration, enough: Duration, not_after: Timestamp) -> Option<Vec<String>> {
+        AddressAgent::renew_again(self, lifetime, enough, not_after)
     }
 
     fn the_machines_own(&self, ips: &[IpAddr]) -> BTreeSet<IpAddr> {
@@ -358,19 +358,14 @@ impl<D: Door, A: Addresses> Gatekeeper<D, A> {
     pub(crate) fn renew(&mut self, resources: Names, lifetime: Duration, not_after: Timestamp) {
         let longer = lifetime * BEHIND_GATE;
         let (span, enough) = if self.is_whole { (longer, longer / 2) } else { (lifetime, Duration::MAX) };
-        if let Some((known, _, until)) = &mut self.renewed
-            && self.is_settled
-            && *known == resources
-            && self.agent.is_renewed(enough)
-        {
-            *until = not_after;
-            return;
-        }
-        let specs = resources.iter().filter_map(|id| self.resources.get(id));
-        let addresses: Vec<&AddressSpec> = specs.filter_map(ResourceSpec::address).collect();
-        for error in self.agent.renew(&addresses, span, enough, not_after) {
-            tracing::warn!("{error}");
-        }
+        let is_same = self.is_settled && self.renewed.as_ref().is_some_and(|(known, ..)| *known == resources);
+        let again = is_same.then(|| self.agent.renew_again(span, enough, not_after)).flatten();
+        let errors = again.unwrap_or_else(|| {
+            let specs = resources.iter().filter_map(|id| self.resources.get(id));
+            let addresses: Vec<&AddressSpec> = specs.filter_map(ResourceSpec::address).collect();
+            self.agent.renew(&addresses, span, enough, not_after)
+        });
+        errors.iter().for_each(|error| tracing::warn!("{error}"));
         (self.renewed, self.is_settled) = (Some((resources, lifetime, not_after)), true);
     }
 }

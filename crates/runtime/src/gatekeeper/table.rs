@@ -120,8 +120,8 @@ impl Addresses for PaperAddresses {
         Vec::new()
     }
 
-    fn is_renewed(&self, enough: Duration) -> bool {
-        enough < LASTS.get()
+    fn renew_again(&self, _: Duration, enough: Duration, _: Timestamp) -> Option<Vec<String>> {
+        (enough < LASTS.get()).then(Vec::new)
     }
 
     fn the_machines_own(&self, ips: &[IpAddr]) -> BTreeSet<IpAddr> {

@@ -4,12 +4,21 @@ use super::{AddressAgent, broadcast, is_a_daemons, label, not_too_late, set, unr
 use crate::net::held::HeldAddress;
 use crate::net::link::Snapshot;
 use hearth_types::{AddressSpec, Timestamp};
+use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 /// Lifetimes that are set anew with one look, if there is time: each takes some 10 us, for which a heartbeat waits.
 const RENEWED_AT_ONCE: usize = 32;
+
+/// Addresses by the end of their lifetime; first those that have none of ours.
+#[derive(Debug)]
+pub(super) struct Queue {
+    ends: VecDeque<(Option<Instant>, IpAddr)>,
+    /// How often anything else had been changed when it was made.
+    changes: u64,
+}
 
 impl AddressAgent {
     /// Sets the lifetime of an address that is here, unless more than `enough` is left of the one it has. One that expired is
@@ -26,7 +35,9 @@ impl AddressAgent {
         if !is_held {
             self.take_over(spec, &Snapshot::read().map_err(unreadable)?)?;
         }
-        self.renew_held(spec.ip, lifetime, enough, not_after)
+        // Its place in the queue is another one.
+        drop(self.held.change());
+        self.renew_held(spec.ip, lifetime, enough, not_after).map(drop)
     }
 
     /// The same with many, where some may be on their way here or away; what went wrong, for people.
@@ -49,36 +60,41 @@ impl AddressAgent {
         {
             absent.extend(new.iter().filter(|spec| self.take_over(spec, &snapshot).is_err()).map(|spec| spec.ip));
         }
-        let due = self.due(specs, enough);
-        let renewed = due.iter().map(|ip| self.renew_held(*ip, lifetime, enough, not_after));
-        let troubles = renewed.filter_map(Result::err).collect();
-        let all = self.held.lock();
-        let ends = specs.iter().filter_map(|spec| all.get(&spec.ip)?.valid_until);
-        *self.renewed.lock().unwrap_or_else(PoisonError::into_inner) = ends.min().map(|first| (first, changes));
-        troubles
+        let held = self.held.lock();
+        let end = |it: &HeldAddress| it.valid_until.filter(|_| !it.lost && !it.changed);
+        let mut ends: Vec<_> = specs.iter().filter_map(|spec| Some((end(held.get(&spec.ip)?), spec.ip))).collect();
+        drop(held);
+        ends.sort_unstable();
+        let mut queue = self.renewed.lock().unwrap_or_else(PoisonError::into_inner);
+        self.renew_due(queue.insert(Queue { ends: ends.into(), changes }), lifetime, enough, not_after)
     }
 
-    /// Whether more than `enough` is left to everything that was renewed last, and nobody has touched it since.
-    pub fn is_renewed(&self, enough: Duration) -> bool {
-        let renewed = *self.renewed.lock().unwrap_or_else(PoisonError::into_inner);
-        let left = |first: Instant| first.saturating_duration_since(Instant::now());
-        renewed.is_some_and(|(first, changes)| changes == self.held.changes() && left(first) > enough)
+    /// The same with those of the last call, at the cost of what is due; none: somebody has touched one of them since.
+    pub fn renew_again(&self, lifetime: Duration, enough: Duration, not_after: Timestamp) -> Option<Vec<String>> {
+        let mut queue = self.renewed.lock().unwrap_or_else(PoisonError::into_inner);
+        let queue = queue.as_mut().filter(|queue| queue.changes == self.held.changes())?;
+        Some(self.renew_due(queue, lifetime, enough, not_after))
     }
 
-    /// Of those that are held, what is to be renewed now: everything that has to be, and some of what is only better renewed.
-    fn due(&self, specs: &[&AddressSpec], enough: Duration) -> Vec<IpAddr> {
-        let (all, now) = (self.held.lock(), Instant::now());
-        let mut early = 0;
-        let is_due = |ip: &IpAddr| match all.get(ip) {
-            None => false,
-            Some(held) if held.is_fresh(now, enough) => false,
-            Some(held) if held.is_fresh(now, enough / 2) => {
-                early += 1;
-                early <= RENEWED_AT_ONCE
-            }
-            Some(_) => true,
+    /// Everything that has to be renewed now, and some of what is only better renewed.
+    fn renew_due(&self, queue: &mut Queue, lifetime: Duration, enough: Duration, not_after: Timestamp) -> Vec<String> {
+        let now = Instant::now();
+        let within = |span: Duration| {
+            queue.ends.partition_point(|(end, _)| end.is_none_or(|end| end.saturating_duration_since(now) <= span))
         };
-        specs.iter().map(|spec| spec.ip).filter(is_due).collect()
+        if queue.ends.front().is_none_or(|(end, _)| end.is_some_and(|end| end.saturating_duration_since(now) > enough))
+        {
+            return Vec::new();
+        }
+        let due = within(enough).min(within(enough / 2) + RENEWED_AT_ONCE);
+        let mut troubles = Vec::new();
+        for (before, ip) in queue.ends.drain(..due).collect::<Vec<_>>() {
+            let renewed = self.renew_held(ip, lifetime, enough, not_after);
+            // What was not renewed is tried again with the next call.
+            let end = renewed.map_err(|trouble| troubles.push(trouble)).unwrap_or(before);
+            queue.ends.insert(queue.ends.partition_point(|(other, _)| *other <= end), (end, ip));
+        }
+        troubles
     }
 
     fn take_over(&self, spec: &AddressSpec, snapshot: &Snapshot) -> Result<(), String> {
@@ -99,12 +115,19 @@ impl AddressAgent {
         Ok(())
     }
 
-    fn renew_held(&self, ip: IpAddr, lifetime: Duration, enough: Duration, not_after: Timestamp) -> Result<(), String> {
-        let mut all = self.held.change();
-        let Some(held) = all.get_mut(&ip) else { return Ok(()) };
+    /// When its lifetime ends now; none: it is not held.
+    fn renew_held(
+        &self,
+        ip: IpAddr,
+        lifetime: Duration,
+        enough: Duration,
+        not_after: Timestamp,
+    ) -> Result<Option<Instant>, String> {
+        let mut all = self.held.guard();
+        let Some(held) = all.get_mut(&ip) else { return Ok(None) };
         let before = Instant::now();
         if held.is_fresh(before, enough) {
-            return Ok(());
+            return Ok(held.valid_until);
         }
         if held.has_expired(before) {
             return Err(format!("the lifetime of {ip} has ended: it is not renewed any more"));
@@ -113,6 +136,6 @@ impl AddressAgent {
         set(&self.renewals, ip, held, Some(lifetime))
             .map_err(|error| format!("the lifetime of {ip} cannot be renewed: {error}"))?;
         (held.valid_until, held.lost, held.changed) = (Some(before + whole_seconds(lifetime)), false, false);
-        Ok(())
+        Ok(held.valid_until)
     }
 }
