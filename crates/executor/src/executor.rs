@@ -236,8 +236,11 @@ impl Executor {
     }
 
     fn take_record(&mut self, record: &Record) {
+        let reported = |record| admitted(record, &self.local, self.incarnation).map(|node| node.reported);
         let same_line = self.record.as_ref().is_none_or(|old| {
-            record.descends_from(&old.epoch) && (record.epoch != old.epoch || record.applied >= old.applied)
+            // An epoch that was founded on a disk that was put back descends from ours, and knows less.
+            let forgot = reported(old).zip(reported(record)).is_some_and(|(before, now)| now < before);
+            record.descends_from(&old.epoch) && (record.epoch != old.epoch || record.applied >= old.applied) && !forgot
         });
         if self.remembered.as_ref().is_some_and(|(epoch, _)| !record.descends_from(epoch)) {
             self.remembered = None;
