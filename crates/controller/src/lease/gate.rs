@@ -161,18 +161,20 @@ impl Lease {
     }
 
     /// Addresses that have been silent here for a while, and that another machine may have taken meanwhile: they do not
-    /// answer again before that one is known to have stopped (R-LEASE-11, R-TAKE-3).
+    /// answer again before that one is known to have stopped (R-LEASE-11, R-TAKE-3). Where no record can know, the wire is
+    /// asked (R-TAKE-6).
     pub(crate) fn withdraw_contested(
-        &self,
+        &mut self,
         cluster: &Cluster,
         fx: &mut Effects,
         now: Timestamp,
         held: &mut Arc<BTreeSet<ResourceId>>,
     ) -> Vec<ResourceId> {
+        let alone = std::mem::take(&mut self.returns_alone);
         let Some(record) = cluster.ledger.record().filter(|_| now > self.served_until) else {
             return Vec::new();
         };
-        let elsewhere = |id: &&ResourceId| record.active_nodes(id).any(|node| *node != cluster.local);
+        let elsewhere = |id: &&ResourceId| alone || record.active_nodes(id).any(|node| *node != cluster.local);
         let contested: Vec<ResourceId> = held.iter().filter(elsewhere).cloned().collect();
         if contested.is_empty() {
             return contested;

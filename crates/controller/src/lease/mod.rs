@@ -77,6 +77,9 @@ pub(crate) struct Lease {
     /// A peer that cannot be read may have taken over while this node stood still.
     #[serde(default)]
     doubts: bool,
+    /// The right is back without a word of the other node, and no address has been served by it yet.
+    #[serde(default)]
+    returns_alone: bool,
     /// Whether the right to keep anything has ended, and has not come back since.
     #[serde(default)]
     ended: bool,
@@ -132,6 +135,7 @@ impl Lease {
             held_until: Timestamp::ZERO,
             idle_before: None,
             doubts: false,
+            returns_alone: false,
             ended: false,
             holding: false,
             current_at: Timestamp::ZERO,
@@ -305,6 +309,11 @@ impl Lease {
         } else if self.term != LeaseTerm::No && std::mem::take(&mut self.ended) && rules::is_by_pings(&inputs) {
             // The other one may have gone on by the same ping nodes meanwhile (R-LEASE-5).
             self.suspend(cluster, fx, now);
+        }
+        if !held_right && self.term != LeaseTerm::No {
+            let unheard = cluster.members.peers().all(|(_, peer)| !peer.is_alive());
+            let lapsed = !held.is_empty() && self.inherited_until.is_none_or(|end| end <= now);
+            self.returns_alone = lapsed && unheard && cluster.ledger.is_sole();
         }
         let dark = self.withdraw_dark(cluster, fx, now, &held);
         (held, dark)

@@ -377,3 +377,48 @@ fn a_split_that_is_mended_beside_a_frozen_machine_goes_on_for_the_other_one() {
          run 497853us",
     );
 }
+
+#[test]
+fn a_new_daemon_that_hears_nobody_lets_its_silent_addresses_answer_again_beside_their_new_owner() {
+    // R-TAKE-6
+    must_be_well(
+        2_000_028_116,
+        "reload a 2
+         start b
+         start a
+         run 1201526us
+         deaf a on
+         kill a
+         start a
+         run 946685us
+         trouble b 300
+         run 1132083us",
+    );
+}
+
+#[test]
+fn a_stop_is_never_believed_by_a_record_from_a_disk_that_was_put_back() {
+    // R-TAKE-1
+    must_be_well(
+        2_000_029_783,
+        "start a
+         start b
+         run 625000us
+         power-cycle b
+         run 39491us
+         loss 1 50
+         standby a
+         run 11493us
+         freeze a
+         run 20369us
+         kill a
+         backup b
+         start a
+         run 435098us
+         split a
+         power-off b
+         restore b
+         start b
+         run 1718270us",
+    );
+}
