@@ -54,6 +54,15 @@ impl EpochState {
         }
     }
 
+    /// The same of a listed node that does not hear this one, and goes by another ha.cf: it may have gone on without the
+    /// nodes that would found. That may be a recording, and so it only lets them wait.
+    pub(crate) fn note_epoch_of_unheard(&mut self, cluster: &Cluster, heartbeat: &Heartbeat) {
+        let founds = cluster.ledger.has_no_epoch() && cluster.is_many();
+        if let Some(epoch) = heartbeat.epoch.as_ref().filter(|_| founds && heartbeat.digest.0 != cluster.digest.0) {
+            self.forgotten.heard_of.entry(heartbeat.from.clone()).or_insert_with(|| epoch.clone());
+        }
+    }
+
     /// Whether this node may have a part in the founding of an epoch: it has none and has heard of none.
     pub(crate) fn may_consent(&mut self, cluster: &Cluster) -> bool {
         self.note_epochs_heard_of(cluster);

@@ -56,6 +56,9 @@ impl Node {
             // A peer that does not know this run yet is answered at once: joining and restarting cost no keepalive.
             let counts = known == Some(heartbeat.incarnation);
             self.fx.beat_now |= is_listed && !counts;
+            if is_listed && known.is_none() {
+                self.epoch.note_epoch_of_unheard(&self.cluster, heartbeat);
+            }
             // A repetition, or what we sent ourselves: nothing else follows.
             return news || self.fx.beat_now;
         }

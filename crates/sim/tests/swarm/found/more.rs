@@ -244,3 +244,38 @@ fn a_pair_that_has_not_begun_and_becomes_three_never_begins() {
          run 26588us",
     );
 }
+
+#[test]
+fn a_cluster_is_founded_beside_a_machine_that_ran_alone_and_does_not_name_the_founder() {
+    // R-JOIN-1
+    must_be_well(
+        2_000_005_985,
+        "start a
+         run 4017389us
+         start c
+         list b a b c
+         run 44316us
+         split a
+         run 655560us
+         start b
+         run 2153379us",
+    );
+}
+
+#[test]
+fn a_machine_that_a_slow_switch_restarts_is_tried_again() {
+    // Its failures end with its boot.
+    must_be_well(
+        2_000_029_899,
+        "start a
+         start b
+         start c
+         split a
+         switch a slow
+         power-cycle a
+         agent a db fails to start
+         run 1569217us
+         heal
+         run 4912792us",
+    );
+}
