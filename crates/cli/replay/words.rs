@@ -38,6 +38,7 @@ pub(crate) fn input(input: &Input) -> String {
         Input::WireAnswered { resource, hardware } => format!("{hardware} answered for {resource}"),
         Input::WireTrouble { resource, trouble } => format!("the wire cannot be asked for {resource}: {trouble}"),
         Input::PeerAnswered { node, .. } => format!("an address of {node} answered"),
+        Input::Rhythm { .. } => "a peer beats now".to_owned(),
         Input::Listening(true) => "a medium is open".to_owned(),
         Input::Listening(false) => "no medium is open".to_owned(),
         Input::PeerRefused { node, reason, .. } => {

@@ -75,6 +75,11 @@ impl Controller {
         self.node.cluster.config.cluster.timing.keepalive
     }
 
+    /// When the next one is.
+    pub fn next_beat_at(&self) -> Timestamp {
+        self.node.cluster.next_keepalive_at
+    }
+
     /// Whether status says of every group that it is started.
     pub fn groups_started(&self) -> bool {
         self.node.resources.groups_started(&self.node.cluster)

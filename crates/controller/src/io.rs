@@ -218,6 +218,11 @@ pub enum Input {
         /// The resource.
         resource: ResourceId,
     },
+    /// The next heartbeat is due then, if that is sooner, and the others follow from there: a peer beats so.
+    Rhythm {
+        /// When.
+        at: Timestamp,
+    },
 }
 
 /// Carrier of an interface.

@@ -6,11 +6,12 @@
 use crate::clock;
 use crate::control::hidden;
 use crate::gatekeeper::Gatekeeper;
-use crate::media::{Change, Media};
+use crate::media::{Change, Media, Source};
 use crate::messages::{Mailbox, News, Persist, Reloaded, ToMain};
 use crate::peers::PeerAddresses;
 use crate::recorder::Recorder;
 use crate::refused::RefusedCount;
+use crate::rhythm::{Own, Rhythm};
 use crate::sealed::Sealed;
 use crate::self_fence::Trigger;
 use crate::signers::Signers;
@@ -59,6 +60,7 @@ struct Loop {
     held: PersistBarrier,
     refused: RefusedCount,
     signers: Signers,
+    rhythm: Rhythm,
     inputs: VecDeque<Input>,
     out: Vec<Output>,
     sealed: Sealed,
@@ -84,6 +86,7 @@ impl Core {
             held: PersistBarrier::default(),
             refused: RefusedCount::default(),
             signers: Signers::default(),
+            rhythm: Rhythm::default(),
             inputs: VecDeque::new(),
             out: Vec::new(),
             sealed: Sealed::default(),
@@ -182,7 +185,8 @@ impl Loop {
 
     fn packets(&mut self) -> bool {
         let (ring, refused, inputs) = (&self.core.ring, &mut self.refused, &mut self.inputs);
-        let (peers, signers) = (&mut self.core.peers, &mut self.signers);
+        let (peers, signers, rhythm) = (&mut self.core.peers, &mut self.signers, &mut self.rhythm);
+        let (keepalive, next_beat_at) = (self.core.controller.keepalive(), self.core.controller.next_beat_at());
         let more = self.core.media.receive(clock::now(), PACKETS, &mut self.changes, &mut |arrival| match ring
             .open(arrival.bytes)
         {
@@ -197,6 +201,11 @@ impl Loop {
                     signers.heard(arrival.received_at, &heartbeat.from, key);
                 }
                 let (size, received_at) = (arrival.bytes.len() as u32, arrival.received_at);
+                if let (Message::Heartbeat(heartbeat), Source::Address(_)) = (&message, &arrival.source) {
+                    let own = Own { node: peers.local(), nodes: peers.count(), keepalive, next_beat_at };
+                    let is_due = rhythm.heard(own, &heartbeat.from, received_at);
+                    inputs.extend(is_due.then_some(Input::Rhythm { at: received_at }));
+                }
                 inputs.push_back(Input::Packet { link, message, size, received_at });
             }
             Err(refusal) => {

@@ -36,6 +36,7 @@ mod pings;
 mod recorder;
 mod refused;
 mod reload;
+mod rhythm;
 mod rounds;
 #[cfg(test)]
 #[path = "../../wire/tests/samples/mod.rs"]

@@ -41,6 +41,11 @@ impl PeerAddresses {
         &self.local
     }
 
+    /// How many nodes ha.cf names.
+    pub(crate) fn count(&self) -> usize {
+        self.nodes.len()
+    }
+
     /// The news in an authenticated packet.
     pub(crate) fn of(&mut self, message: &Message, source: &Source) -> Option<Input> {
         let (Message::Heartbeat(heartbeat), Source::Address(source)) = (message, source) else { return None };

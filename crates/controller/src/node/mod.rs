@@ -215,6 +215,7 @@ impl Node {
                 self.node_changes.take_list_changed(&self.cluster, &mut self.agreement, id, result);
             }
             Input::Deadline => {}
+            Input::Rhythm { at } => self.cluster.next_keepalive_at = self.cluster.next_keepalive_at.min(at),
             Input::Shutdown { by } => self.cluster.begin_shutdown(&mut self.fx, now, by, None),
         }
     }

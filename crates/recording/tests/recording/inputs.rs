@@ -10,7 +10,7 @@ use hearth_wire::{Message, RefusalKind, Segment};
 use proptest::prelude::*;
 use std::time::Duration;
 
-const KINDS: usize = 32;
+const KINDS: usize = 33;
 
 /// The place of each kind in [`kinds`]; a new one has to be added to both.
 fn place(input: &Input) -> usize {
@@ -48,6 +48,7 @@ fn place(input: &Input) -> usize {
         Input::ProcessEnded { .. } => 30,
         Input::Watched { .. } => 31,
         Input::WireRound { .. } => 32,
+        Input::Rhythm { .. } => 33,
     }
 }
 
@@ -147,6 +148,7 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
         Input::ProcessEnded { resource: text.as_str().into() },
         Input::Watched { resource: text.as_str().into() },
         Input::WireRound { resources: vec![text.into(); number as usize % 3] },
+        Input::Rhythm { at: Timestamp(number) },
     ]
 }
 
