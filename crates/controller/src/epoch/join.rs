@@ -16,7 +16,7 @@ use hearth_wire::{Heartbeat, NodeStatus};
 use std::time::Duration;
 
 /// For how long a node that lost a split waits for its own stops before it asks to be let in.
-const SPLIT_TOLD_WITHIN: Duration = Duration::from_secs(2);
+pub(super) const SPLIT_TOLD_WITHIN: Duration = Duration::from_secs(2);
 
 impl EpochState {
     /// Founds the first epoch with those who are there, if nobody remembers one.

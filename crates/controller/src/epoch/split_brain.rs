@@ -4,8 +4,9 @@
 use crate::Severity;
 use crate::agreement::REPEAT;
 use crate::agreement::message::PeerMessage;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Shutdown};
 use crate::effects::alert::AlertKind;
+use crate::epoch::join::SPLIT_TOLD_WITHIN;
 use crate::epoch::{EpochState, Turn};
 use crate::lease::Lease;
 use hearth_cib::Entry;
@@ -143,7 +144,10 @@ impl EpochState {
             let running = rival.theirs.map(|theirs| theirs.running).or_else(all).unwrap_or_default();
             self.settle_with(turn, heartbeat.from.clone(), running, took_turns);
         }
-        if heartbeat.epoch.is_some() && turn.cluster.ledger.has_no_epoch() && turn.cluster.shutdown.is_none() {
+        // Who stops needs no epoch. But the other one may wait to hear what runs here, and a stop that fails may never end.
+        let is_stuck = |it: &Shutdown| !it.finished && turn.now.since(it.since) >= SPLIT_TOLD_WITHIN;
+        let stays = turn.cluster.shutdown.as_ref().is_none_or(is_stuck);
+        if heartbeat.epoch.is_some() && turn.cluster.ledger.has_no_epoch() && stays {
             self.ask_to_join(turn, &heartbeat.from);
         }
     }

@@ -422,3 +422,22 @@ fn a_stop_is_never_believed_by_a_record_from_a_disk_that_was_put_back() {
          run 1718270us",
     );
 }
+
+#[test]
+fn nothing_runs_while_a_machine_that_is_to_stop_cannot_and_does_not_say_what() {
+    // R-MEM-8
+    must_be_well(
+        2_000_078_590,
+        "start a
+         start b
+         trouble b 300
+         run 220514us
+         pull b 0
+         pull b 1
+         run 502418us
+         stop b
+         run 12862us
+         power-off a
+         run 195997us",
+    );
+}
