@@ -7,7 +7,8 @@ use crate::effects::Effects;
 use crate::fencing::losses::called_off;
 use hearth_cib::{Entry, MaintenanceSubject, Rejection, ReportKind};
 use hearth_types::fence::reset::reset_within;
-use hearth_types::{GroupId, NodeName, Timestamp};
+use hearth_types::{GroupId, NodeName, ResourceId, Timestamp};
+use std::collections::BTreeSet;
 
 impl Dc {
     pub(crate) fn note_applied(
@@ -44,6 +45,14 @@ impl Cluster {
                 }
                 _ => return entries.iter().for_each(|entry| self.tell_entry(fx, now, entry)),
             },
+            // A node tells of its own cables when it happens.
+            Entry::Standing { node, unservable, .. } if *node != self.local && !unservable.is_empty() => {
+                hindered(node, unservable)
+            }
+            Entry::Standing { node, pings: (reached, all), .. } if *node != self.local && reached < all => {
+                let text = format!("{node} reaches {reached} of {all} ping nodes.");
+                (Severity::Info, "node-hindered", node.to_string(), text)
+            }
             Entry::Noop | Entry::Standing { .. } | Entry::Epoch { .. } | Entry::Attributes { .. } => return,
             Entry::Leased { .. } => return,
             Entry::Configure { model, .. } => {
@@ -83,7 +92,7 @@ impl Cluster {
                 (Severity::Warning, "watchdog-proven", node.to_string(), text)
             }
             Entry::Proven { node, addresses, .. } => {
-                let names: Vec<&str> = addresses.iter().map(hearth_types::ResourceId::as_str).collect();
+                let names: Vec<&str> = addresses.iter().map(ResourceId::as_str).collect();
                 let text = format!("The lease of {node} has expired: {} can move.", names.join(", "));
                 (Severity::Warning, "lease-proven", node.to_string(), text)
             }
@@ -177,6 +186,12 @@ impl Cluster {
 fn migrates(group: &GroupId, node: &NodeName, reason: &str) -> (Severity, &'static str, String, String) {
     let text = format!("{group} is to move to {node} while it runs: {reason}.");
     (Severity::Info, "group-assigned", group.to_string(), text)
+}
+
+fn hindered(node: &NodeName, unservable: &BTreeSet<ResourceId>) -> (Severity, &'static str, String, String) {
+    let first = unservable.first().map(ResourceId::as_str).unwrap_or_default();
+    let more = if unservable.len() > 1 { format!(" and {} more", unservable.len() - 1) } else { String::new() };
+    (Severity::Info, "node-hindered", node.to_string(), format!("{node} cannot run {first}{more} now."))
 }
 
 fn off(node: &NodeName, how: &str) -> (Severity, &'static str, String, String) {

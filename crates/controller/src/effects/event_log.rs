@@ -15,7 +15,8 @@ const CHAIN_MAX: usize = 64;
 const FOLLOWS: [&str; 6] = ["resource-", "address-", "start-", "stop-", "monitor-", "probe-"];
 
 /// What fails and what people have ordered are facts like what comes from outside: groups move for them.
-const FACTS: [&str; 7] = [
+const FACTS: [&str; 8] = [
+    "node-hindered",
     "monitor-failed",
     "start-failed",
     "stop-failed",
@@ -25,6 +26,19 @@ const FACTS: [&str; 7] = [
     "failures-cleared",
 ];
 
+/// The way from the silence of a node to what frees its groups. Each step follows from the one before, and is a fact.
+const LOSS: [&str; 9] = [
+    "node-died",
+    "fence-ordered",
+    "fenced-in-part",
+    "node-fenced",
+    "permit",
+    "node-lost",
+    "fence-counts",
+    "lease-proven",
+    "watchdog-proven",
+];
+
 /// Events of this incarnation, oldest first.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct EventLog {
@@ -32,6 +46,9 @@ pub(crate) struct EventLog {
     next: u64,
     /// Newest event of each subject: the default cause of the next one.
     latest: BTreeMap<String, EventId>,
+    /// The newest of [`LOSS`] of each node that has not been heard since.
+    #[serde(default)]
+    losses: BTreeMap<String, EventId>,
     /// The newest fact from outside.
     fact: Option<EventId>,
     /// What is being worked on: the cause of everything that is noted meanwhile.
@@ -53,7 +70,13 @@ impl EventLog {
         let subject = subject.to_string();
         self.next += 1;
         let id = EventId(self.next);
-        let cause = self.cause.or_else(|| match name {
+        let is_loss = LOSS.contains(&name);
+        let before = match name {
+            "node-appeared" | "node-admitted" => self.losses.remove(&subject).and(None),
+            _ if is_loss => self.losses.insert(subject.clone(), id).filter(|_| name != "node-died"),
+            _ => None,
+        };
+        let cause = before.or(self.cause).or_else(|| match name {
             // A decision about a group follows from the newest fact, what is done from what was decided.
             _ if name.starts_with("group-") => self.fact,
             _ if FOLLOWS.iter().any(|prefix| name.starts_with(prefix)) => {
@@ -69,7 +92,7 @@ impl EventLog {
             self.latest.clear();
         }
         self.latest.insert(subject, id);
-        if FACTS.contains(&name) {
+        if is_loss || FACTS.contains(&name) {
             self.fact = Some(id);
         }
         self.events.push_back(event.clone().into());
@@ -183,5 +206,20 @@ mod tests {
             let moved = log.take_fresh().pop().expect("an event");
             assert_eq!(moved.cause, Some(fact), "{name}");
         }
+    }
+
+    /// Harm: `hearth why` ends at the fence, and does not say what that was for.
+    #[test]
+    fn a_takeover_leads_back_to_the_silence_of_the_node() {
+        let mut log = EventLog::default();
+        let names = ["node-died", "fence-ordered", "node-fenced", "fence-counts"];
+        for (name, subject) in [("node-lost", "a"), ("node-appeared", "a")].into_iter().chain(names.map(|it| (it, "a")))
+        {
+            log.note(Timestamp::ZERO, Severity::Info, name, subject, String::new());
+            log.note(Timestamp::ZERO, Severity::Info, "link-died", "a", String::new());
+        }
+        log.note(Timestamp::ZERO, Severity::Info, "group-assigned", "web", String::new());
+        let chain: Vec<String> = log.chain(&["web"]).into_iter().map(|event| event.name).collect();
+        assert_eq!(chain, [&names[..], &["group-assigned"]].concat());
     }
 }
