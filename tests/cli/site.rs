@@ -42,6 +42,11 @@ impl Daemon {
         self.status.1.notify_all();
     }
 
+    /// Nobody is told, as of delays and shares of time.
+    pub fn drift(&self, change: impl FnOnce(&mut Status)) {
+        change(&mut self.status.0.lock().expect("nobody panicked").1);
+    }
+
     /// `hearth web` in front of it.
     pub fn serve(&self, clusters: &[String]) -> Server {
         let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));

@@ -57,6 +57,23 @@ fn a_change_reaches_who_watches() {
     assert!(next("web2 has taken over"));
 }
 
+/// Harm: on a quiet cluster the script replaces a fresh page by an old one, and that stays.
+#[test]
+fn what_changes_without_an_event_reaches_who_watches() {
+    let daemon = Daemon::start(status());
+    let server = daemon.serve(&[]);
+    let pages = || {
+        let lines = BufReader::new(ask(server.place, "GET /events")).lines().map(|line| line.expect("in time"));
+        lines.filter(|line| line.starts_with("data: <"))
+    };
+    assert!(pages().any(|page| page.contains("All groups run.")));
+    daemon.drift(|status| status.summary = "Second.".into());
+    let mut pages = pages();
+    assert!(pages.next().is_some_and(|page| page.contains("Second.")));
+    daemon.drift(|status| status.summary = "Third.".into());
+    assert!(pages.any(|page| page.contains("Third.")));
+}
+
 #[test]
 fn a_load_balancer_gets_a_code() {
     let daemon = Daemon::start(status());
@@ -64,6 +81,10 @@ fn a_load_balancer_gets_a_code() {
     let place = server.place;
     assert_eq!((get(place, "/health").0, get(place, "/owner/10.0.0.50").0), (200, 200));
     assert_eq!((get(place, "/owner/ldap").0, get(place, "/nothing").0), (404, 404));
+    daemon.change(|status| (status.health, status.groups[0].state) = ("degraded".into(), "starting".into()));
+    assert_eq!((get(place, "/health").0, get(place, "/owner/10.0.0.50").0), (503, 503));
+    daemon.change(|status| status.groups[0].state = "started".into());
+    assert_eq!(get(place, "/health").0, 200, "all runs, whatever else is wrong");
     daemon.change(|status| {
         status.health = "failed".into();
         status.groups[0].node = Some("web2".into());

@@ -1,6 +1,6 @@
 //! Failovers as spans with phases, read from the events of one node.
 
-use hearth_control::{GroupView, TimelineEvent};
+use hearth_control::{GroupView, OutageView, ServedView, TimelineEvent};
 use std::collections::BTreeMap;
 
 /// Signs that belong to one trouble come within that many milliseconds.
@@ -26,11 +26,12 @@ impl Failover {
 }
 
 /// All of them, newest first: each assignment of a group that had run before, to the start of its last resource.
-pub(crate) fn failovers(events: &[TimelineEvent], groups: &[GroupView]) -> Vec<Failover> {
+pub(crate) fn failovers(events: &[TimelineEvent], groups: &[GroupView], served: &[ServedView]) -> Vec<Failover> {
     let by_id: BTreeMap<u64, usize> = events.iter().enumerate().map(|(at, event)| (event.id, at)).collect();
     let mut found = Vec::new();
     for group in groups {
         let own = |event: &TimelineEvent| event.subject == group.id || group.resources.contains(&event.subject);
+        let outages = served.iter().find(|it| it.group == group.id).map_or(&[][..], |it| &it.outages);
         let mut ran = false;
         for (at, event) in events.iter().enumerate() {
             ran |= own(event) && SIGNS_OF_LIFE.contains(&&*event.name);
@@ -46,9 +47,11 @@ pub(crate) fn failovers(events: &[TimelineEvent], groups: &[GroupView]) -> Vec<F
                 later.subject == group.id && matches!(&*later.name, "group-assigned" | "group-unassigned")
             };
             let here = events[at + 1..].iter().take_while(|later| !is_next(later));
-            let end = here.filter(|later| later.name == "resource-started" && own(later)).last();
+            let starts = here.filter(|later| matches!(&*later.name, "resource-started" | "start-failed") && own(later));
+            // What is started again later is no part of it.
+            let end = starts.take(group.resources.len()).last().filter(|last| last.name == "resource-started");
             if let Some(end) = end {
-                found.push(span(&events[..at], event, &chain, end));
+                found.push(span((&events[..at], outages), event, &chain, end));
             }
         }
     }
@@ -58,6 +61,9 @@ pub(crate) fn failovers(events: &[TimelineEvent], groups: &[GroupView]) -> Vec<F
 
 /// What is said only of a group that runs.
 const SIGNS_OF_LIFE: [&str; 4] = ["resource-started", "resource-found", "monitor-failed", "group-unassigned"];
+
+/// What shows that a lost node runs nothing.
+const FREES: [&str; 5] = ["node-lost", "node-fenced", "fence-counts", "lease-proven", "watchdog-proven"];
 
 fn is_near(event: &TimelineEvent, decision: &TimelineEvent) -> bool {
     decision.wall_ms.saturating_sub(event.wall_ms) < TOGETHER_MS
@@ -71,26 +77,35 @@ fn chain<'a>(
 ) -> Vec<&'a TimelineEvent> {
     let cause = |event: &&TimelineEvent| {
         let cause = event.cause.and_then(|id| by_id.get(&id)).map(|at| &events[*at]);
-        cause.filter(|cause| cause.id < event.id && is_near(cause, decision) && cause.name != "node-appeared")
+        // A fence, or a person's word, may take its time.
+        let belongs = |cause: &TimelineEvent| is_near(cause, decision) || event.subject == cause.subject;
+        cause.filter(|cause| cause.id < event.id && belongs(cause) && cause.name != "node-appeared")
     };
     std::iter::successors(Some(decision), cause).skip(1).collect()
 }
 
-/// From the first sign to the last start; `before`: all that happened up to the decision, `chain`: what led to it.
-fn span(before: &[TimelineEvent], decision: &TimelineEvent, chain: &[&TimelineEvent], end: &TimelineEvent) -> Failover {
+/// From the last heartbeat, or the first sign, to the last start; `before`: all that happened up to the decision, `chain`: what
+/// led to it.
+fn span(
+    (before, outages): (&[TimelineEvent], &[OutageView]),
+    decision: &TimelineEvent,
+    chain: &[&TimelineEvent],
+    end: &TimelineEvent,
+) -> Failover {
     // A silence is seen before it is judged.
-    let death = chain.last().copied().filter(|root| root.name == "node-died");
+    let death = chain.iter().copied().find(|cause| cause.name == "node-died");
     let sign = death.and_then(|death| {
-        let mut signs = before.iter().filter(|event| matches!(&*event.name, "node-late" | "link-died"));
-        signs.find(|event| event.subject == death.subject && is_near(event, decision) && event.id < death.id)
+        let earlier = before.iter().filter(|event| event.subject == death.subject && event.id < death.id);
+        let mut signs = earlier.filter(|event| event.name.starts_with("node-"));
+        signs.next_back().filter(|event| event.name == "node-late")
     });
-    let lost = chain.iter().rfind(|cause| matches!(&*cause.name, "node-lost" | "node-fenced"));
+    let lost = chain.iter().find(|cause| FREES.contains(&&*cause.name));
     // Where the old node still works the group is stopped there first.
     let own = |event: &&TimelineEvent| {
         event.subject == decision.subject && matches!(&*event.name, "group-unassigned" | "group-assigned")
     };
     let stop = before.iter().rfind(own).filter(|event| event.name == "group-unassigned" && is_near(event, decision));
-    let begin = sign.or(chain.last().copied()).or(stop).unwrap_or(decision);
+    let begin = sign.or(death).or(chain.last().copied()).or(stop).unwrap_or(decision);
     let ends = [
         ("detect", death),
         ("fence", lost.copied()),
@@ -98,7 +113,11 @@ fn span(before: &[TimelineEvent], decision: &TimelineEvent, chain: &[&TimelineEv
         ("stop", stop.and(Some(decision))),
         ("start", Some(end)),
     ];
-    let mut from = begin.at_ns;
+    // An outage is counted from the last heartbeat on.
+    let covers =
+        |it: &&OutageView| it.from_ms <= begin.wall_ms && it.took_ms.is_none_or(|ms| begin.wall_ms <= it.from_ms + ms);
+    let silent_ms = outages.iter().find(covers).filter(|_| death.is_some()).map_or(0, |it| begin.wall_ms - it.from_ms);
+    let mut from = begin.at_ns.saturating_sub(silent_ms * 1_000_000);
     let mut phases = Vec::new();
     for (name, to) in ends.into_iter().filter_map(|(name, end)| Some((name, end?.at_ns))) {
         let length = to.saturating_sub(from) / 1_000_000;
@@ -108,7 +127,7 @@ fn span(before: &[TimelineEvent], decision: &TimelineEvent, chain: &[&TimelineEv
         from = from.max(to);
     }
     let text = decision.text.replacen(" is to run on ", " went to ", 1);
-    Failover { group: decision.subject.clone(), wall_ms: begin.wall_ms, text, phases }
+    Failover { group: decision.subject.clone(), wall_ms: begin.wall_ms - silent_ms, text, phases }
 }
 
 #[cfg(test)]
@@ -151,7 +170,7 @@ mod tests {
             event(6, 9021, Some(5), "resource-started", "ip"),
             event(7, 9050, Some(6), "resource-started", "web"),
         ];
-        let found = failovers(&events, &[group()]);
+        let found = failovers(&events, &[group()], &[]);
         assert_eq!(found[0].phases, [("stop", 20), ("start", 30)]);
     }
 
@@ -166,7 +185,7 @@ mod tests {
             event(5, 100_002, Some(4), "group-assigned", "ip"),
             event(6, 100_400, Some(5), "resource-started", "ip"),
         ];
-        assert_eq!(failovers(&late, &[group()])[0].phases, [("detect", 1000), ("decide", 2), ("start", 398)]);
+        assert_eq!(failovers(&late, &[group()], &[])[0].phases, [("detect", 1000), ("decide", 2), ("start", 398)]);
         let ordered = [
             event(1, 0, None, "node-appeared", "a"),
             event(2, 5000, None, "move-requested", "record"),
@@ -174,10 +193,10 @@ mod tests {
             event(4, 5021, Some(2), "group-assigned", "ip"),
             event(5, 5100, Some(4), "resource-started", "web"),
         ];
-        assert_eq!(failovers(&ordered, &[group()])[0].phases, [("decide", 1), ("stop", 20), ("start", 79)]);
+        assert_eq!(failovers(&ordered, &[group()], &[])[0].phases, [("decide", 1), ("stop", 20), ("start", 79)]);
         let first = [event(1, 0, None, "node-appeared", "a"), event(2, 1, Some(1), "group-assigned", "ip")];
         let started = event(3, 2, Some(2), "resource-started", "ip");
-        assert_eq!(failovers(&[&first[..], &[started]].concat(), &[group()]), []);
+        assert_eq!(failovers(&[&first[..], &[started]].concat(), &[group()], &[]), []);
     }
 
     #[test]
@@ -192,9 +211,46 @@ mod tests {
             event(7, 13_006, Some(6), "resource-started", "ip"),
             event(8, 13_105, Some(7), "resource-started", "web"),
         ];
-        let found = failovers(&events, &[group()]);
+        let found = failovers(&events, &[group()], &[]);
         assert_eq!(found.len(), 1, "the first start is none: {found:?}");
         assert_eq!(found[0].phases, [("detect", 1000), ("fence", 3000), ("decide", 5), ("start", 100)]);
         assert_eq!((found[0].wall_ms, found[0].total_ms()), (1_009_000, 4105));
+    }
+
+    /// Harm: the page says 220 ms of an outage of 9 s, or counts from a cable that was out and back long before.
+    #[test]
+    fn a_fenced_owner_is_a_span_from_its_last_heartbeat() {
+        let events = [
+            event(1, 10, None, "resource-started", "ip"),
+            event(2, 1000, None, "link-died", "a"),
+            event(3, 1000, None, "node-late", "a"),
+            event(4, 1200, None, "node-late-ended", "a"),
+            event(5, 21_000, None, "node-late", "a"),
+            event(6, 22_000, None, "node-died", "a"),
+            event(7, 22_000, Some(6), "fence-ordered", "a"),
+            event(8, 92_000, Some(7), "node-fenced", "a"),
+            event(9, 92_001, Some(8), "fence-counts", "a"),
+            event(10, 92_003, Some(9), "group-assigned", "ip"),
+            event(11, 92_004, Some(10), "resource-started", "ip"),
+            event(12, 92_203, Some(11), "resource-started", "web"),
+            event(13, 99_000, None, "resource-started", "web"),
+        ];
+        let outages = vec![OutageView { from_ms: 1_020_000, took_ms: Some(72_203), cause: String::new() }];
+        let served = ServedView { group: "ip".into(), since_ms: 0, day: 1.0, month: 1.0, year: 1.0, outages };
+        let found = failovers(&events, &[group()], &[served]);
+        assert_eq!(found[0].phases, [("detect", 2000), ("fence", 70_001), ("decide", 2), ("start", 200)]);
+        assert_eq!((found[0].wall_ms, found[0].total_ms()), (1_020_000, 72_203));
+    }
+
+    /// Harm: a group that starts nowhere is shown as having moved.
+    #[test]
+    fn a_start_that_fails_is_no_failover() {
+        let events = [
+            event(1, 0, None, "group-unassigned", "ip"),
+            event(2, 20, None, "group-assigned", "ip"),
+            event(3, 21, Some(2), "resource-started", "ip"),
+            event(4, 40, Some(3), "start-failed", "web"),
+        ];
+        assert_eq!(failovers(&events, &[group()], &[]), []);
     }
 }

@@ -59,7 +59,10 @@ async fn keep(socket: PathBuf, mut fleet: Fleet, mut view: View, pages: watch::S
                     },
                     () = fleet.changed() => {}
                     // Delays and losses change without an event. Nobody looks: nobody is asked.
-                    () = tokio::time::sleep(REFRESH), if pages.receiver_count() > 1 => {
+                    () = tokio::time::sleep(REFRESH) => {
+                        if pages.receiver_count() == 1 {
+                            continue;
+                        }
                         view.status = Ok(status(&socket).await?);
                     }
                 }
@@ -87,7 +90,8 @@ fn show(view: &mut View, fleet: &Fleet, pages: &watch::Sender<Arc<str>>) {
     }
 }
 
-fn rendered(view: &View) -> Arc<str> {
+/// The changing part of the page.
+pub(crate) fn rendered(view: &View) -> Arc<str> {
     page::main(view).into_string().into()
 }
 

@@ -40,7 +40,7 @@ pub(crate) fn main(view: &View) -> Html {
         Ok(status) => {
             html.piece(&head(status, view.wall_ms)).piece(&fleet(&view.fleet)).piece(&attention(status));
             html.piece(&groups(status)).piece(&map(status));
-            html.piece(&moves(&failovers(&view.events, &status.groups))).piece(&timeline(&view.events));
+            html.piece(&moves(&failovers(&view.events, &status.groups, &status.served))).piece(&timeline(&view.events));
         }
         Err(trouble) => {
             html.raw("<header id=head class=failed><h1>No answer</h1><p class=summary role=status>").text(trouble);
@@ -62,7 +62,7 @@ fn head(status: &Status, wall_ms: u64) -> Html {
     };
     html.raw("<header id=head class=").raw(tone).raw("><h1>").raw(word).raw("</h1><p class=summary role=status>");
     html.text(&status.summary).raw("</p><p>").text(&status.protection).raw("</p><p class=time>Cluster ");
-    html.text(&status.cluster).raw(", seen by ").text(&status.local).raw(". Last change: ");
+    html.text(&status.cluster).raw(", seen by ").text(&status.local).raw(". As of ");
     html.text(zoned(wall_ms).strftime("%Y-%m-%d %H:%M:%S %Z")).raw("</p></header>");
     html
 }

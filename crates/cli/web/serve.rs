@@ -151,12 +151,19 @@ impl Site {
         };
         let (sender, pieces) = mpsc::channel(1);
         let mut pages = self.pages.clone();
-        pages.mark_changed();
+        let (socket, fleet) = (self.socket.clone(), self.fleet.clone());
         tokio::spawn(async move {
+            // Newlines would end the event; between elements and words a space means the same.
+            let event = |page: &str| format!("data: {}\n\n", page.replace(['\n', '\r'], " "));
+            // The page that is kept is old while nobody has looked.
+            pages.mark_unchanged();
+            let first = event(&live::rendered(&live::current(&socket, &fleet).await));
+            if sender.send(Bytes::from(first)).await.is_err() {
+                return;
+            }
             for _ in 0..PIECES {
                 let piece = match tokio::time::timeout(BEAT, pages.changed()).await {
-                    // Newlines would end the event; between elements and words a space means the same.
-                    Ok(Ok(())) => format!("data: {}\n\n", pages.borrow_and_update().replace(['\n', '\r'], " ")),
+                    Ok(Ok(())) => event(&pages.borrow_and_update()),
                     Ok(Err(_)) => break,
                     // A comment would reach the browser, but not its script.
                     Err(_) => "event: beat\ndata: 1\n\n".to_owned(),
@@ -198,7 +205,9 @@ fn verdict(answered: Result<(StatusCode, String), String>) -> Response<Answer> {
 
 /// Whether all that should run does.
 fn health(status: &Status) -> (StatusCode, String) {
-    let serves = matches!(status.health.as_str(), "ok" | "degraded");
+    // A group on its way is no failure yet, and does not run.
+    let moves = status.groups.iter().any(|group| matches!(group.state.as_str(), "starting" | "stopping"));
+    let serves = matches!(status.health.as_str(), "ok" | "degraded") && !moves;
     let code = if serves { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, format!("{}: {}", status.health, status.summary))
 }
