@@ -60,6 +60,10 @@ fn the_owner_without_its_service_network_is_relieved_and_gets_the_group_back() {
     assert_eq!(steps(&output), wanted, "{output:?}");
     assert!(output.status.success(), "{output:?}");
     bench.settled("a");
+    let timeline = |name| String::from_utf8(bench.cluster.hearth(name, &["timeline"]).unwrap().stdout).unwrap();
+    let (here, there) = (timeline("b"), timeline("a"));
+    assert!(here.contains("Drill by root: 10.77.0.50") && here.contains("it is over, all went well"), "{here}");
+    assert!(there.contains("takeover by root as a drill"), "{there}");
     let tables = bench.cluster.lab.machine("a").unwrap().run(&["nft", "list", "tables"]).unwrap();
     assert!(!tables.contains("hearth-drill"), "{tables}");
 }

@@ -34,13 +34,16 @@ fn answer(mut stream: UnixStream, status: &Mutex<Status>, leaves: &mut impl FnMu
     let done = Reply::Done { text: String::new(), took_ms: 1, notes: Vec::new() };
     let reply = match serde_json::from_str(&line).expect("a request") {
         Request::Status => Reply::Status { status: Box::new(status.clone()) },
-        Request::Standby { .. } => {
-            leaves();
-            status.groups[0].node = Some("web2".into());
-            done
-        }
-        Request::Move { to, .. } => {
-            status.groups[0].node = to;
+        Request::Drill { .. } => done,
+        Request::AsDrill { order } => {
+            status.groups[0].node = match *order {
+                Request::Standby { .. } => {
+                    leaves();
+                    Some("web2".into())
+                }
+                Request::Move { to, .. } => to,
+                other => panic!("{other:?}"),
+            };
             done
         }
         other => panic!("{other:?}"),

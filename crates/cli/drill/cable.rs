@@ -134,7 +134,9 @@ impl Drill<'_> {
         if server.as_deref().is_some_and(|server| server != node) {
             outcome.note = server.map(|server| format!("{server} took over"));
         } else if outcome.waited_ms.is_some_and(|waited| u128::from(waited) > cable.span.as_millis() / 2) {
-            outcome.trouble = Some(format!("{node} did not notice; with a `ping` line in ha.cf it does"));
+            outcome.trouble = Some(format!(
+                "{node} did not notice: that takes a `ping` line in ha.cf, and more --seconds than deadping"
+            ));
         }
         self.and_back(outcome, "moved back, cable in")
     }

@@ -105,25 +105,16 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, look: &Look) -> Result<
         options.cable.as_ref().map(|name| Cable::of(group, &status.local, name, options.seconds)).transpose()?;
     let standby = options.fence.as_ref().map(|name| Standby::of(&status, name)).transpose()?;
     let foretold = (cable.as_ref().map(Cable::foretold), standby.as_ref().map(Standby::foretold));
-    confirm(&status, group, options, foretold)?;
+    let plan = plan(&status, group, options, foretold);
+    confirm(&plan, options)?;
     let interrupt = Interrupt::catch()
         .map_err(|error| Trouble::new(Exit::Error, format!("no drill that could not be interrupted: {error}")))?;
     let client = Client::start(address, options.port);
     let drill = Drill { socket, options, group, here: &status.local, client, interrupt };
-    let begin = Instant::now();
-    while !drill.client.is_answered_since(begin) {
-        if drill.interrupt.is_asked() {
-            return Err(Trouble::new(Exit::False, "interrupted: nothing was moved"));
-        }
-        if begin.elapsed() > PATIENCE {
-            return Err(Trouble::new(
-                Exit::Error,
-                format!("{address} does not answer this node at port {}", options.port),
-            )
-            .help("name a port that no firewall swallows: --port 80"));
-        }
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    drill.first_answer(address)?;
+    drill
+        .announce(plan)
+        .map_err(|trouble| Trouble::new(Exit::Error, format!("no drill that nobody hears of: {trouble}")))?;
     let mut outcomes = drill.moves();
     if let Some(cable) = cable.filter(|_| !drill.interrupt.is_asked()) {
         outcomes.extend(drill.cable(&cable));
@@ -143,6 +134,9 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, look: &Look) -> Result<
     (record["port"], record["served"]) = (json!(options.port), json!(drill.client.is_served()));
     let kept = keep(&options.keep, &record);
     let passed = outcomes.iter().all(|outcome| outcome.trouble.is_none());
+    let verdict = if passed { "all went well" } else { "not all went well" };
+    // A daemon that does not answer any more has failed a step already.
+    let _ = drill.announce(format!("it is over, {verdict}."));
     if options.json {
         write_out(&format!("{record:#}\n"))?;
     } else {
@@ -170,6 +164,26 @@ struct Drill<'a> {
 }
 
 impl Drill<'_> {
+    /// Waits until the client is answered: else nothing could be measured.
+    fn first_answer(&self, address: IpAddr) -> Result<(), Trouble> {
+        let begin = Instant::now();
+        while !self.client.is_answered_since(begin) {
+            if self.interrupt.is_asked() {
+                return Err(Trouble::new(Exit::False, "interrupted: nothing was moved"));
+            }
+            if begin.elapsed() > PATIENCE {
+                let text = format!("{address} does not answer this node at port {}", self.options.port);
+                return Err(Trouble::new(Exit::Error, text).help("name a port that no firewall swallows: --port 80"));
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        Ok(())
+    }
+
+    fn announce(&self, text: String) -> Result<(), String> {
+        self.order(&Request::Drill { text })
+    }
+
     /// Away from its node, and back to it.
     fn moves(&self) -> Vec<Outcome> {
         let which = || Which::Groups(vec![self.group.id.clone()]);
@@ -178,6 +192,7 @@ impl Drill<'_> {
             true => Request::Standby { which: which(), wait: true },
             false => Request::Takeover { which: which(), wait: true },
         };
+        let away = Request::AsDrill { order: Box::new(away) };
         self.and_back(self.step("move", "moved to another node", || self.order(&away)), "moved back")
     }
 
@@ -187,6 +202,7 @@ impl Drill<'_> {
         let left = self.owner() != self.group.node;
         let to = self.group.node.clone();
         let back = Request::Move { name: Some(self.group.id.clone()), from: None, to, wait: true };
+        let back = Request::AsDrill { order: Box::new(back) };
         let back = left.then(|| self.step("back", text, || self.bring_home(&back)));
         let mut outcomes: Vec<Outcome> = std::iter::once(there).chain(back).collect();
         if let (Some(last), false) = (outcomes.last_mut(), self.owner() == self.group.node) {
@@ -312,23 +328,26 @@ fn address_of(group: &GroupView) -> Result<IpAddr, Trouble> {
 }
 
 /// What it will do, with the words of its other parts on themselves.
-fn confirm(
+fn plan(
     status: &Status,
     group: &GroupView,
     options: &DrillOptions,
     (cable, fence): (Option<String>, Option<String>),
-) -> Result<(), Trouble> {
-    if options.yes {
-        return Ok(());
-    }
+) -> String {
     let node = group.node.as_deref().unwrap_or_default();
     let kill = if options.kill { format!(" Then hearthd is killed on {}.", status.local) } else { String::new() };
     let (cable, fence) = (cable.unwrap_or_default(), fence.unwrap_or_default());
-    write_out(&format!(
-        "{} is moved away from {node} and back: its clients lose it twice, and sessions in it break.{cable}{kill}{fence}\n\
-         Type yes to begin: ",
+    format!(
+        "{} is moved away from {node} and back: its clients lose it twice, and sessions in it break.{cable}{kill}{fence}",
         clean(&group.id)
-    ))?;
+    )
+}
+
+fn confirm(plan: &str, options: &DrillOptions) -> Result<(), Trouble> {
+    if options.yes {
+        return Ok(());
+    }
+    write_out(&format!("{plan}\nType yes to begin: "))?;
     let mut answer = String::new();
     if std::io::stdin().lock().read_line(&mut answer).is_err() || answer.trim() != "yes" {
         return Err(Trouble::new(Exit::False, "not confirmed: nothing was moved").help("in a script: --yes"));

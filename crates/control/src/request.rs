@@ -1,6 +1,7 @@
 //! What may be asked.
 
 use crate::AttributeOf;
+use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
@@ -86,6 +87,16 @@ pub enum Request {
     FenceIdle {
         /// Which.
         node: String,
+    },
+    /// Tell timeline and alerts that a drill begins, or how it has ended.
+    Drill {
+        /// In words.
+        text: String,
+    },
+    /// An order of which every node says that it belongs to a drill.
+    AsDrill {
+        /// Which.
+        order: Box<Request>,
     },
     /// Send one alert that says that it is a trial to every script of this node; answered when all have ended.
     AlertTest,

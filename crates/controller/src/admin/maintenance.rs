@@ -203,7 +203,10 @@ impl Cluster {
             let reason = format!("{subject} is in maintenance because {wider} is");
             return Err(refused(reason, Some(&format!("{} ends it for all of {wider}", way_out(&wider))), false));
         }
-        nothing(format!("Nothing to do: {subject} is not in maintenance."))
+        nothing(match subject {
+            MaintenanceSubject::All => "Nothing to do: nothing is in maintenance.".to_owned(),
+            _ => format!("Nothing to do: {subject} is not in maintenance."),
+        })
     }
 }
 

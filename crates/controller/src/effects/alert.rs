@@ -33,6 +33,8 @@ pub struct Alert {
 pub enum AlertKind {
     /// A person tries whether alerts arrive.
     Test,
+    /// A person begins or ends a drill.
+    Drill,
     /// A node is lost.
     NodeLost,
     /// A node that was lost takes part again.
@@ -95,6 +97,7 @@ impl Alert {
     pub fn name(&self) -> &'static str {
         match &self.what {
             AlertKind::Test => "test",
+            AlertKind::Drill => "drill",
             AlertKind::NodeLost => "node-lost",
             AlertKind::NodeBack => "node-back",
             AlertKind::NodeLeftOut => "node-left-out",
@@ -118,7 +121,11 @@ impl Alert {
             AlertKind::FenceDevice { device, .. } => format!("device {device}"),
             AlertKind::Takeover { group } => format!("takeover {group}"),
             AlertKind::Failed { resource, action, .. } => format!("{action} {resource} {}", self.node),
-            AlertKind::Test | AlertKind::NodeLeftOut | AlertKind::Split | AlertKind::SplitHealed { .. } => {
+            AlertKind::Test
+            | AlertKind::Drill
+            | AlertKind::NodeLeftOut
+            | AlertKind::Split
+            | AlertKind::SplitHealed { .. } => {
                 format!("{} {}", self.name(), self.node)
             }
         }
@@ -151,6 +158,7 @@ impl Alert {
                 resource(id.as_str(), *action, code, monitor.filter(|_| *action == OpAction::Monitor))
             }
             AlertKind::Test => self.about_node("test"),
+            AlertKind::Drill => self.about_node("drill"),
             AlertKind::NodeLost => self.about_node("lost"),
             AlertKind::NodeBack => self.about_node("member"),
             AlertKind::NodeLeftOut => self.about_node("left out"),

@@ -3,6 +3,7 @@
 use crate::Severity;
 use crate::admin::change_nodes::addition;
 use crate::admin::{KNOWN_WITHIN, Moves, changeable, maintenance};
+use crate::effects::alert::AlertKind;
 use crate::effects::refused;
 use crate::node::Node;
 use crate::peers::node_list::{founders, member_params};
@@ -58,7 +59,7 @@ impl Node {
                     node_attributes::Asked { of, name, value, delay },
                 );
             }
-            Request::Clear { resource } => self.order_clear(now, token, resource.as_deref()),
+            Request::Clear { resource } => self.order_clear(now, token, resource.as_deref(), &by),
             Request::Release { name } => self.order_release(now, token, &name, &by),
             Request::Reload => {
                 // The driver reads files; it answers this one itself and never hands it on.
@@ -92,10 +93,20 @@ impl Node {
             Request::Move { name, from, to, wait } => {
                 self.order_move_of(now, token, (name, from, to, wait), &by);
             }
+            Request::Drill { text } => self.announce_drill(now, token, &text, &by),
+            Request::AsDrill { order } => self.take_request(now, token, *order, format!("{by} as a drill")),
             Request::Stop => {
                 self.cluster.begin_shutdown(&mut self.fx, now, format!("hearth stop by {by}"), Some(token))
             }
         }
+    }
+
+    /// Whoever is woken by what follows is to know that it is meant.
+    fn announce_drill(&mut self, now: Timestamp, token: u64, text: &str, by: &str) {
+        let (local, text) = (&self.cluster.local, format!("Drill by {by}: {text}"));
+        self.fx.events.note(now, Severity::Warning, "drill", local, text.clone());
+        self.fx.alerts.alert_alone(&self.cluster, now, AlertKind::Drill, local, text.clone());
+        self.fx.reply(token, Reply::Done { text, took_ms: 0, notes: Vec::new() }, false);
     }
 
     /// Has decided what came of an order, or says why nothing did.
@@ -143,17 +154,18 @@ impl Node {
         self.order(now, token, wish);
     }
 
-    fn order_clear(&mut self, now: Timestamp, token: u64, subject: Option<&str>) {
+    fn order_clear(&mut self, now: Timestamp, token: u64, subject: Option<&str>, by: &str) {
         let wish = changeable(&self.cluster, &self.lease, &self.epoch)
             .and_then(|record| self.requests.clearing(&self.cluster, record, subject));
-        self.order(now, token, wish);
+        let what = subject.map(|name| format!(" {name}")).unwrap_or_default();
+        self.order(now, token, wish.map(|wish| wish.told("record", &format!("clear{what} by {by}"))));
     }
 
     /// `hearth release NODE|RESOURCE`.
     fn order_release(&mut self, now: Timestamp, token: u64, name: &str, by: &str) {
         let node = NodeName::new(name);
         if !self.cluster.config.cluster.nodes.contains(&node) {
-            return self.order_clear(now, token, Some(name));
+            return self.order_clear(now, token, Some(name), by);
         }
         let wish = changeable(&self.cluster, &self.lease, &self.epoch)
             .and_then(|_| self.requests.releasing(&self.cluster, &self.dc.flaps, now, node, by));
