@@ -41,7 +41,8 @@ pub(crate) fn span_ms(milliseconds: u64) -> String {
 pub(crate) fn since(text: &str, now: &Zoned) -> Result<u64, String> {
     let text = text.trim();
     let millis = |at: &Zoned| u64::try_from(at.timestamp().as_millisecond()).unwrap_or(0);
-    if let Ok(back) = text.parse::<SignedDuration>() {
+    // 18:52:29 would be a span, too.
+    if let Some(back) = text.parse::<SignedDuration>().ok().filter(|_| !text.contains(':')) {
         let back = u64::try_from(back.abs().as_millis()).unwrap_or(u64::MAX);
         return Ok(millis(now).saturating_sub(back));
     }
@@ -96,6 +97,7 @@ mod tests {
         assert_eq!(since("10m", &now), Ok(at("2026-11-21T11:50:00Z")));
         assert_eq!(since("2h 30m", &now), Ok(at("2026-11-21T09:30:00Z")));
         assert_eq!(since("11:05", &now), Ok(at("2026-11-21T11:05:00Z")));
+        assert_eq!(since("11:05:29", &now), Ok(at("2026-11-21T11:05:29Z")));
         assert_eq!(since("14:05", &now), Ok(at("2026-11-20T14:05:00Z")));
         assert_eq!(since("2026-11-01T08:00", &now), Ok(at("2026-11-01T08:00:00Z")));
         assert_eq!(since("2026-11-01", &now), Ok(at("2026-11-01T00:00:00Z")));

@@ -5,7 +5,7 @@ mod tar;
 
 use crate::connection::{PATIENCE, ask};
 use crate::earlier;
-use crate::page::{Look, write_out};
+use crate::page::{Look, clean, write_out};
 use crate::status::fetch;
 use crate::trouble::{Exit, Trouble};
 use crate::view::{Part, status_text};
@@ -175,10 +175,13 @@ impl Report {
     fn logs(&mut self, options: &ReportOptions) {
         let since = format!("--since={}", options.since);
         for (name, of) in [("journal.txt", "--unit=hearthd"), ("kernel.txt", "_TRANSPORT=kernel")] {
-            let journal =
-                said(Command::new("journalctl").args(["--quiet", "--output=short-iso", "--no-pager", &since, of]));
-            if !journal.is_empty() {
-                self.add(name, &journal);
+            let words = ["--quiet", "--output=short-iso", "--no-pager", &since, of];
+            // A machine without journalctl has no journal.
+            let Ok(output) = Command::new("journalctl").args(words).output() else { break };
+            if !output.stdout.is_empty() {
+                self.add(name, &String::from_utf8_lossy(&output.stdout));
+            } else if !output.status.success() {
+                self.lacks(name, &clean(String::from_utf8_lossy(&output.stderr).trim().trim_end_matches('.')));
             }
         }
         let text = std::fs::read_to_string(options.directory.join("ha.cf")).unwrap_or_default();
