@@ -114,11 +114,16 @@ impl Lab {
             .stdin(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()
-            .context("cannot run nft (Debian package nftables)")?;
+            .context("cannot run nsenter (package util-linux)")?;
         if let Some(mut stdin) = child.stdin.take() {
-            stdin.write_all(rules.as_bytes())?;
+            // One that has ended says why below.
+            let _ = stdin.write_all(rules.as_bytes());
         }
         let output = child.wait_with_output()?;
+        // As a shell has it.
+        if output.status.code() == Some(127) {
+            anyhow::bail!("cables cannot be cut without the program nft\ninstall the package nftables");
+        }
         if !output.status.success() {
             anyhow::bail!("the switch's filter: {}", String::from_utf8_lossy(&output.stderr).trim());
         }
