@@ -195,7 +195,9 @@ impl Recorder {
         if self.lost > 0 && self.is_sent(Note::Lost(self.lost)) {
             self.lost = 0;
         }
-        let batch = std::mem::take(&mut self.batch);
+        // At rest the next one is as long, and need not grow.
+        let next = Vec::with_capacity(self.batch.len());
+        let batch = std::mem::replace(&mut self.batch, next);
         let count = batch.len() as u64;
         if self.lost > 0 || !self.is_sent(Note::Told(batch)) {
             self.lost += count;
