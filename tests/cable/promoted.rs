@@ -75,8 +75,12 @@ impl Watch {
 
 /// Both machines run, `a` is promoted and has the address.
 fn bench() -> Bench {
+    bench_of(&["a", "b"])
+}
+
+fn bench_of(machines: &[&str]) -> Bench {
     let files = Files { crm: Some(CRM.into()), ..Files::default() };
-    let bench = Bench::cold(files, UDP);
+    let bench = Bench::of(machines, files, UDP);
     start_with(&bench, "state", AGENT);
     promoted(&bench, "a");
     bench
@@ -171,6 +175,24 @@ fn another_copy_is_promoted_when_the_machine_of_the_first_dies() {
     promoted(&bench, "b");
     let to = bench.watch(ms(300));
     assert_eq!(bench.observer.owners(to - ms(300), to).two, 0, "two owners");
+}
+
+/// R-TAKE-2, R-TAKE-3: among three the role moves by hand; from a machine that is silent only when that is known to be off.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn of_three_copies_one_is_promoted_through_a_move_and_a_loss() {
+    let mut bench = bench_of(&["a", "b", "c"]);
+    bench.wait("a", "all copies run", |status| status.groups.iter().all(|group| group.state == "started"));
+    let watch = Watch::start(&bench);
+    bench.order("b", &["move", "dbs", "c"]);
+    promoted(&bench, "c");
+    let from = bench.cluster.lab.power_off("c").unwrap();
+    bench.wait("a", "it names the way out", |status| status.summary.contains("hearth node confirm-off c"));
+    assert!(bench.observer.answering().is_empty(), "something moved: {:?}", bench.observer.answering());
+    bench.order("b", &["node", "confirm-off", "c", "--yes"]);
+    promoted(&bench, "a");
+    assert_eq!(bench.observer.owners(from, now()).two, 0, "two owners");
+    assert_eq!(watch.end(&bench), ["a", "c", "a"]);
 }
 
 /// A service that dies is promoted again only where it runs; the copy is started anew.
