@@ -48,8 +48,8 @@ pub fn record_cost(node: &str, cost: Value) {
 }
 
 /// Writes what so many groups cost.
-pub fn record_groups(count: usize, cost: Value) {
-    let name = format!("{count:5}");
+pub fn record_groups(count: &str, cost: Value) {
+    let name = format!("{count:>8}");
     write("groups", &name, json!({ "groups": name, "cost": cost }));
 }
 

@@ -1,6 +1,7 @@
 //! What hundreds of groups cost, and that no healthy machine is taken for dead while all of them move.
 //!
-//! A few of them here; `HEARTH_GROUPS=50,200,500` looks at so many, as `./run bench` does.
+//! A few of them here; `HEARTH_GROUPS=50,200,500,500crm` looks at so many, as `./run bench` does. Those with `crm` stand in
+//! resources.crm.
 
 use crate::bench::{disks, programs};
 use crate::figures::record_groups;
@@ -33,10 +34,16 @@ struct Many {
 
 impl Many {
     /// Both daemons of a pair with ha.cf's own times; each group is an address.
-    fn start(count: usize) -> Self {
-        let line = |number: usize| format!("a 10.77.{}.{}/16/eth0\n", 1 + number / 250, 1 + number % 250);
-        let haresources = (0..count).map(line).collect();
-        let files = Files { ha_cf: "initdead 10s\n".into(), haresources, ..Files::default() };
+    fn start(asked: &str) -> Self {
+        let count = asked.trim_end_matches("crm").parse().expect("HEARTH_GROUPS is a list of numbers");
+        let addresses = (0..count).map(|number| format!("10.77.{}.{}", 1 + number / 250, 1 + number % 250));
+        let mut files = Files { ha_cf: "initdead 10s\n".into(), ..Files::default() };
+        if asked.ends_with("crm") {
+            let primitive = |ip| format!("primitive ip-{ip} IPaddr2 params ip={ip} cidr_netmask=16 nic=eth0\n");
+            files.crm = Some(addresses.map(primitive).collect::<String>() + "location home /ip-.*/ 100: a\n");
+        } else {
+            files.haresources = addresses.map(|ip| format!("a {ip}/16/eth0\n")).collect();
+        }
         let cluster = Cluster::new(&programs(), &disks(), &["a", "b"], &files).unwrap();
         for name in ["a", "b"] {
             cluster.start(name).unwrap();
@@ -88,7 +95,7 @@ impl Many {
 #[ignore = "needs root: ./run test"]
 fn nobody_is_taken_for_dead_while_all_groups_move() {
     let counts = std::env::var("HEARTH_GROUPS").unwrap_or_else(|_| USUAL.to_owned());
-    for count in counts.split(',').map(|count| count.trim().parse().expect("HEARTH_GROUPS is a list of numbers")) {
+    for count in counts.split(',').map(str::trim) {
         let _place = Place::take();
         let stalls = StallMeter::start().unwrap();
         let from = now();
