@@ -47,7 +47,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, screen: &Screen) {
     if let Some(question) = &screen.question {
         window(frame, &format!("{}\n\ny: yes    any other key: no", question.text));
     } else if let Some(text) = &screen.told {
-        window(frame, text);
+        window(frame, &format!("{text}\n\nEsc: close"));
     }
 }
 
@@ -119,7 +119,10 @@ fn told(screen: &Screen, event: &TimelineEvent, width: usize) -> Vec<Line<'stati
     let time = clock::local(event.wall_ms, &screen.zone).strftime("%H:%M:%S").to_string();
     let (mut head, text) = (format!("  {time} {mark} "), clean(&event.text));
     let room = width.saturating_sub(head.len());
-    let parts = if health.is_empty() { vec![text.into_owned()] } else { folded(&text, room) };
+    let parts = match health.is_empty() && text.chars().count() > room {
+        true => vec![text.chars().take(room.saturating_sub(3)).chain("...".chars()).collect()],
+        false => folded(&text, room),
+    };
     let mut lines = Vec::new();
     for part in parts {
         lines.push(Line::styled(format!("{head}{part}"), screen.tone(health)));
