@@ -9,10 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What is permitted now.
 #[derive(Clone, Debug, Default)]
 pub struct Excuse {
-    /// Since when there has been no way in some direction between the two machines of a pair.
-    split_since: Option<Timestamp>,
-    /// The beginning of that split, also when it is mended, until both daemons run and could notice.
+    /// Since when there has been no way in some direction between the two machines of a pair; also when there is one again,
+    /// until a heartbeat could show that.
     unheard_since: Option<Timestamp>,
+    /// When each of the two last got a heartbeat of the other; zero: not since one of them was off.
+    pub(crate) heard_at: [Timestamp; 2],
     /// Since when one of the two daemons has not heard the other, whatever the reason.
     apart_since: Option<Timestamp>,
     calm_since: Option<Timestamp>,
@@ -65,7 +66,7 @@ impl Excuse {
         self.addresses
             || self.scripts
             || self.believes_lies()
-            || self.split_since.is_some()
+            || self.unheard_since.is_some()
             || self.apart_since.is_some()
     }
 
@@ -180,7 +181,7 @@ pub(crate) fn update(site: &mut Site) {
     if site.is_pair() {
         pair(&mut excuse, site);
     } else {
-        (excuse.split_since, excuse.unheard_since, excuse.apart_since) = (None, None, None);
+        (excuse.unheard_since, excuse.apart_since) = (None, None);
     }
     calm(&mut excuse, site);
     truth(&mut excuse, site);
@@ -194,11 +195,16 @@ fn pair(excuse: &mut Excuse, site: &Site) {
     let together = site.together(0, 1);
     let patience = site.layout.timing.deadtime * 3 / 4;
     let apart = powered && !(together && a.awake() && b.awake());
-    excuse.unheard_since = excuse.unheard_since.or((!together).then_some(now)).filter(|_| apart);
+    let silent = now.since(excuse.heard_at[0].min(excuse.heard_at[1]));
+    let lasts = apart || (powered && silent > site.layout.timing.keepalive * 2);
+    excuse.unheard_since = excuse.unheard_since.or((!together).then_some(now)).filter(|_| lasts);
+    // Packets that were lost before it began count into it; who has just booted has lost none.
+    let was_heard = !excuse.heard_at.contains(&Timestamp::ZERO);
+    let is_over = was_heard && silent > site.layout.timing.deadtime * 19 / 20;
+    let is_long = |since: Timestamp| now.since(since) > patience || is_over;
     // Who stood still in a split sends no heartbeat when it is mended: only the network of its addresses can show it.
     let shows = together && site.reaches(0, 1, 0) && site.reaches(1, 0, 0);
-    excuse.split_since = excuse.unheard_since.filter(|_| !shows);
-    if let Some(since) = excuse.split_since {
+    if let Some(since) = excuse.unheard_since.filter(|_| !shows) {
         for (node, machine) in site.machines.iter().enumerate() {
             // Who has gone on alone is bound by no ping node any more (section 3).
             let alone = machine.stated.as_ref().is_some_and(|it| it.voters == 1);
@@ -214,7 +220,7 @@ fn pair(excuse: &mut Excuse, site: &Site) {
         let sole = [a, b].iter().any(|machine| machine.stated.as_ref().is_some_and(|it| it.voters == 1));
         // Whose files name three goes on alone no more.
         let may = [a, b].iter().any(|machine| machine.listed.len() <= 2);
-        if !excuse.addresses && both && (sole || (may && now.since(since) > patience)) {
+        if !excuse.addresses && both && (sole || (may && is_long(since))) {
             excuse.addresses = true;
             excuse.episode += 1;
             excuse.whole = true;
@@ -224,7 +230,7 @@ fn pair(excuse: &mut Excuse, site: &Site) {
         excuse.reached.fill(false);
     }
     excuse.apart_since = if apart { excuse.apart_since.or(Some(now)) } else { None };
-    let absent = excuse.apart_since.is_some_and(|at| now.since(at) > patience);
+    let absent = excuse.apart_since.is_some_and(is_long);
     excuse.whole &= excuse.runs == [a.run, b.run] && a.awake() && b.awake();
     let permitted = (site.layout.tiebreaker || site.layout.unfenced || site.layout.tiebreaker_disk)
         && !site.layout.ends_what_is_lost();

@@ -198,6 +198,9 @@ impl World {
             return;
         }
         self.site.machines[to].heard_since_boot |= 1 << from;
+        if from + to == 1 && replayed.is_none() && matches!(message, Message::Heartbeat(_)) {
+            self.site.excuse.heard_at[to] = self.site.now;
+        }
         let told = matches!(&message, Message::Heartbeat(heartbeat) if heartbeat.epoch.is_some());
         self.site.machines[to].told_epoch |= u128::from(told) << from;
         let machine = &self.site.machines[to];

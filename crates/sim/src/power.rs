@@ -43,6 +43,9 @@ impl World {
         self.kill(node);
         let now = self.site.now;
         let keeps_token = self.site.mutant == Some(Mutant::FencesWithoutToken);
+        if node < 2 {
+            self.site.excuse.heard_at = Default::default();
+        }
         let machine = &mut self.site.machines[node];
         machine.powered = false;
         machine.frozen = false;

@@ -441,3 +441,56 @@ fn nothing_runs_while_a_machine_that_is_to_stop_cannot_and_does_not_say_what() {
          run 195997us",
     );
 }
+
+#[test]
+fn a_split_that_is_mended_as_the_daemon_dies_goes_on_for_the_other_one() {
+    // Section 8, 1
+    must_be_well(
+        2_100_042_957,
+        "start a
+         start b
+         run 312500us
+         standby b
+         run 14969us
+         split b
+         run 164918us
+         heal
+         kill a
+         cut a b 0
+         run 627004us",
+    );
+}
+
+#[test]
+fn packets_that_were_lost_before_a_split_count_into_it() {
+    // Section 8, 1
+    must_be_well(
+        2_100_053_728,
+        "start a
+         run 31341us
+         start b
+         run 3760450us
+         deaf a on
+         run 1506132us
+         power-off a
+         run 528577us
+         power-off b
+         start a
+         run 41603us
+         trouble a 300
+         run 18653us
+         heal
+         run 946910us
+         pull b 0
+         pull b 1
+         run 3071139us
+         start b
+         run 449692us
+         plug b 0
+         run 341797us
+         loss 0 300
+         run 156602us
+         pull a 0
+         run 689704us",
+    );
+}
