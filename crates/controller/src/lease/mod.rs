@@ -205,7 +205,7 @@ impl Lease {
         }
     }
 
-    /// Who may have taken an address that was lost while this node stood still, and cannot say so (R-MEM-6).
+    /// Who may have taken over while this node stood still or was cut off, and cannot say so (R-MEM-6).
     pub(crate) fn doubted_for(&self, cluster: &Cluster, now: Timestamp) -> Option<String> {
         if !self.doubts && !self.is_suspended() {
             return None;
@@ -275,6 +275,7 @@ impl Lease {
             self.doubts = cluster.any_refused_words(now).is_some();
             self.resume(cluster, fx, now, "no other node was heard for deadtime");
         }
+        self.doubts = self.doubts && cluster.any_refused_words(now).is_some();
         let holding = resources.executor.holds_anything();
         if holding || self.holding {
             self.held_until = now;

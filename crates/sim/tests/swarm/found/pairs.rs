@@ -494,3 +494,22 @@ fn packets_that_were_lost_before_a_split_count_into_it() {
          run 689704us",
     );
 }
+
+#[test]
+fn an_owner_that_was_cut_off_starts_its_database_again_beside_one_that_it_cannot_read() {
+    // R-MEM-6
+    must_be_well(
+        2_100_090_545,
+        "start a
+         start b
+         run 99371us
+         pull a 0
+         pull a 1
+         run 535346us
+         wrong-key b on
+         power-cycle b
+         run 1440191us
+         plug a 1
+         run 753954us",
+    );
+}
