@@ -1,6 +1,7 @@
 //! What seeds found, as small as the search made it and named for its harm: where a cluster and its chance are those of the
 //! seed, and the acts stand here.
 
+mod excused;
 mod more;
 mod pairs;
 

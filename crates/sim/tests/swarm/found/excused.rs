@@ -1,0 +1,123 @@
+//! What the protocol permits, and a checker must not blame.
+
+use super::must_be_well;
+
+#[test]
+fn what_follows_from_the_lie_of_a_fence_device_passes_for_a_fault_of_its_own() {
+    // R-PAIR-1: a believes that b is off, b turns it off and takes what it had, and a comes back with that in its log.
+    must_be_well(
+        5200013358,
+        "start a
+         start b
+         run 158023us
+         switch b lies
+         split b
+         run 4420351us",
+    );
+}
+
+#[test]
+fn who_went_on_alone_and_reaches_no_ping_node_passes_for_one_that_must_stop() {
+    // Section 3: one voter keeps what it has while it is not isolated.
+    must_be_well(
+        5200005028,
+        "start b
+         run 2175392us
+         ping b off
+         cut b a 0
+         cut b a 1
+         start a
+         run 2795329us",
+    );
+}
+
+#[test]
+fn a_service_that_died_is_restarted_beside_a_peer_that_cannot_be_read() {
+    // R-PAIR-1: both had gone on alone, and the split was over before its death was noticed.
+    must_be_well(
+        1001004745,
+        "start a
+         run 7598us
+         start b
+         run 1302770us
+         wrong-key b on
+         kill b
+         start b
+         run 205673us
+         split a
+         run 1403723us
+         dies a db
+         heal
+         run 1066533us",
+    );
+}
+
+#[test]
+fn a_split_that_is_mended_beside_a_frozen_machine_goes_on_for_the_other_one() {
+    // Section 8, 1: neither a heartbeat nor the wire shows the owner, and nothing protects this pair.
+    must_be_well(
+        1_005_031_070,
+        "start a
+         start b
+         run 268135us
+         split a
+         run 135705us
+         freeze a
+         heal
+         cut a b 0
+         run 497853us",
+    );
+}
+
+#[test]
+fn a_split_that_is_mended_as_the_daemon_dies_goes_on_for_the_other_one() {
+    // Section 8, 1
+    must_be_well(
+        2_100_042_957,
+        "start a
+         start b
+         run 312500us
+         standby b
+         run 14969us
+         split b
+         run 164918us
+         heal
+         kill a
+         cut a b 0
+         run 627004us",
+    );
+}
+
+#[test]
+fn packets_that_were_lost_before_a_split_count_into_it() {
+    // Section 8, 1
+    must_be_well(
+        2_100_053_728,
+        "start a
+         run 31341us
+         start b
+         run 3760450us
+         deaf a on
+         run 1506132us
+         power-off a
+         run 528577us
+         power-off b
+         start a
+         run 41603us
+         trouble a 300
+         run 18653us
+         heal
+         run 946910us
+         pull b 0
+         pull b 1
+         run 3071139us
+         start b
+         run 449692us
+         plug b 0
+         run 341797us
+         loss 0 300
+         run 156602us
+         pull a 0
+         run 689704us",
+    );
+}
