@@ -154,6 +154,14 @@ impl Effects {
         self.alerts.trials.push(Trial { token, since: now, waits, good: Vec::new(), bad: Vec::new() });
     }
 
+    /// `hearth drill`: whoever is woken by what follows is to know that it is meant.
+    pub(crate) fn announce_drill(&mut self, cluster: &Cluster, now: Timestamp, token: u64, text: &str, by: &str) {
+        let text = format!("Drill by {by}: {text}");
+        self.events.note(now, Severity::Warning, "drill", &cluster.local, text.clone());
+        self.alerts.alert_alone(cluster, now, AlertKind::Drill, &cluster.local, text.clone());
+        self.reply(token, Reply::Done { text, took_ms: 0, notes: Vec::new() }, false);
+    }
+
     /// Hands out what is to be told. Stands behind everything else that an input brings, and so behind its writes. `waits_for`:
     /// why nobody goes on without a peer that is silent.
     pub(crate) fn send_alerts(&mut self, cluster: &Cluster, now: Timestamp, waits_for: Option<&str>) {

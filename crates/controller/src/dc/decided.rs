@@ -45,16 +45,10 @@ impl Cluster {
                 }
                 _ => return entries.iter().for_each(|entry| self.tell_entry(fx, now, entry)),
             },
-            // A node tells of its own cables when it happens.
-            Entry::Standing { node, unservable, .. } if *node != self.local && !unservable.is_empty() => {
-                hindered(node, unservable)
+            Entry::Standing { node, unservable, pings } => {
+                return self.note_standing(fx, now, node, unservable, *pings);
             }
-            Entry::Standing { node, pings: (reached, all), .. } if *node != self.local && reached < all => {
-                let text = format!("{node} reaches {reached} of {all} ping nodes.");
-                (Severity::Info, "node-hindered", node.to_string(), text)
-            }
-            Entry::Noop | Entry::Standing { .. } | Entry::Epoch { .. } | Entry::Attributes { .. } => return,
-            Entry::Leased { .. } => return,
+            Entry::Noop | Entry::Epoch { .. } | Entry::Attributes { .. } | Entry::Leased { .. } => return,
             Entry::Configure { model, .. } => {
                 let text = match model.groups.len() {
                     1 => "1 group is to run.".to_owned(),
@@ -144,6 +138,25 @@ impl Cluster {
         fx.events.note(now, severity, name, subject, text);
     }
 
+    /// Why groups may leave another node. This one has told of its own cables when it happened.
+    fn note_standing(
+        &self,
+        fx: &mut Effects,
+        now: Timestamp,
+        node: &NodeName,
+        unservable: &BTreeSet<ResourceId>,
+        (reached, all): (u16, u16),
+    ) {
+        let text = match (unservable.first(), unservable.len()) {
+            _ if *node == self.local => return,
+            (Some(first), 1) => format!("{node} cannot run {first} now."),
+            (Some(first), count) => format!("{node} cannot run {first} and {} more now.", count - 1),
+            (None, _) if reached < all => format!("{node} reaches {reached} of {all} ping nodes."),
+            (None, _) => return,
+        };
+        fx.events.note(now, Severity::Info, "node-hindered", node, text);
+    }
+
     fn note_report(&self, fx: &mut Effects, now: Timestamp, report: &hearth_cib::Report) {
         let (node, resource) = (&report.node, &report.resource);
         if *node == self.local {
@@ -186,12 +199,6 @@ impl Cluster {
 fn migrates(group: &GroupId, node: &NodeName, reason: &str) -> (Severity, &'static str, String, String) {
     let text = format!("{group} is to move to {node} while it runs: {reason}.");
     (Severity::Info, "group-assigned", group.to_string(), text)
-}
-
-fn hindered(node: &NodeName, unservable: &BTreeSet<ResourceId>) -> (Severity, &'static str, String, String) {
-    let first = unservable.first().map(ResourceId::as_str).unwrap_or_default();
-    let more = if unservable.len() > 1 { format!(" and {} more", unservable.len() - 1) } else { String::new() };
-    (Severity::Info, "node-hindered", node.to_string(), format!("{node} cannot run {first}{more} now."))
 }
 
 fn off(node: &NodeName, how: &str) -> (Severity, &'static str, String, String) {

@@ -3,7 +3,6 @@
 use crate::Severity;
 use crate::admin::change_nodes::addition;
 use crate::admin::{KNOWN_WITHIN, Moves, changeable, maintenance};
-use crate::effects::alert::AlertKind;
 use crate::effects::refused;
 use crate::node::Node;
 use crate::peers::node_list::{founders, member_params};
@@ -93,20 +92,12 @@ impl Node {
             Request::Move { name, from, to, wait } => {
                 self.order_move_of(now, token, (name, from, to, wait), &by);
             }
-            Request::Drill { text } => self.announce_drill(now, token, &text, &by),
+            Request::Drill { text } => self.fx.announce_drill(&self.cluster, now, token, &text, &by),
             Request::AsDrill { order } => self.take_request(now, token, *order, format!("{by} as a drill")),
             Request::Stop => {
                 self.cluster.begin_shutdown(&mut self.fx, now, format!("hearth stop by {by}"), Some(token))
             }
         }
-    }
-
-    /// Whoever is woken by what follows is to know that it is meant.
-    fn announce_drill(&mut self, now: Timestamp, token: u64, text: &str, by: &str) {
-        let (local, text) = (&self.cluster.local, format!("Drill by {by}: {text}"));
-        self.fx.events.note(now, Severity::Warning, "drill", local, text.clone());
-        self.fx.alerts.alert_alone(&self.cluster, now, AlertKind::Drill, local, text.clone());
-        self.fx.reply(token, Reply::Done { text, took_ms: 0, notes: Vec::new() }, false);
     }
 
     /// Has decided what came of an order, or says why nothing did.
