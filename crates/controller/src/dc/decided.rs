@@ -49,13 +49,7 @@ impl Cluster {
                 return self.note_standing(fx, now, node, unservable, *pings);
             }
             Entry::Noop | Entry::Epoch { .. } | Entry::Attributes { .. } | Entry::Leased { .. } => return,
-            Entry::Configure { model, .. } => {
-                let text = match model.groups.len() {
-                    1 => "1 group is to run.".to_owned(),
-                    count => format!("{count} groups are to run."),
-                };
-                (Severity::Info, "configured", "record".to_owned(), text)
-            }
+            Entry::Configure { model, .. } => configured(model.groups.len()),
             Entry::Admit { node, .. } => {
                 // The others vouch for an admission that they have heard of.
                 fx.beat_now |= *node == self.local && self.is_many();
@@ -194,6 +188,11 @@ impl Cluster {
         };
         fx.events.note(now, severity, name, resource, text);
     }
+}
+
+fn configured(groups: usize) -> (Severity, &'static str, String, String) {
+    let text = if groups == 1 { "1 group is to run.".to_owned() } else { format!("{groups} groups are to run.") };
+    (Severity::Info, "configured", "record".to_owned(), text)
 }
 
 fn migrates(group: &GroupId, node: &NodeName, reason: &str) -> (Severity, &'static str, String, String) {
