@@ -31,6 +31,21 @@ fn a_gate_tick_of_an_idle_owner_costs_no_wake_up_of_its_own() {
     assert_eq!(cluster.owner(), Some(A));
 }
 
+/// R-MEM-1. Harm: a node that follows the rhythm of another one leaves a heartbeat out for it.
+#[test]
+fn another_rhythm_begins_with_an_early_heartbeat_and_never_a_late_one() {
+    let mut cluster = pair();
+    cluster.ordered = Some(Vec::new());
+    cluster.run(ms(513));
+    let (now, local) = (cluster.site.now, cluster.site.machines[B].local(cluster.site.now));
+    [local, local + ms(400)].into_iter().for_each(|at| cluster.feed(B, Input::Rhythm { at }));
+    cluster.run(ms(220));
+    let beats = times(&cluster, B, |output| matches!(output, Output::Send { message: Message::Heartbeat(_), .. }));
+    let later: Vec<u128> = beats.range(now..).map(|at| at.since(now).as_millis()).collect();
+    assert_eq!(later, [0, 50, 100, 150, 200]);
+    cluster.healthy();
+}
+
 /// Harm: news that wait in a row keep a heartbeat back until all of them are worked off.
 #[test]
 fn a_due_heartbeat_leaves_with_the_next_input_whatever_that_is() {
