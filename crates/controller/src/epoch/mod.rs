@@ -31,7 +31,7 @@ use crate::lease::Lease;
 use crate::peers::signs_of_life::SignOfLife;
 use crate::requests::Requests;
 use crate::resources::Resources;
-use hearth_cib::Record;
+use hearth_cib::{Entry, Record};
 use hearth_ledger::Join;
 use hearth_types::{EpochName, Incarnation, NodeName, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -108,6 +108,9 @@ pub(crate) struct EpochState {
     rival: Option<Rival>,
     met: Option<Met>,
     split: Option<Split>,
+    /// What the loser of a split ran, while the record does not show it, and when the DC was told. Nothing starts before.
+    #[serde(default)]
+    untold: Option<(Entry, Timestamp)>,
     /// Of three and more: epochs that voters have forgotten.
     pub forgotten: LostEpochs,
     /// Of the last split that this node lost, for status.
@@ -159,6 +162,7 @@ impl EpochState {
             && self.joins.is_empty()
             && self.rival.is_none()
             && self.split.is_none()
+            && self.untold.is_none()
             && self.ahead_since.is_none()
             && self.asks.is_empty()
     }

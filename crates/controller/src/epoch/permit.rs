@@ -25,6 +25,7 @@ impl EpochState {
         // would wait for ever for a successor that is in another epoch.
         self.go_on_with_rival(turn);
         self.end_split(turn);
+        self.tell_what_the_loser_ran(turn);
         // A peer that came up without its state can take over what this node gives up only once it is let in.
         if turn.cluster.shutdown.is_some() && self.resigned.is_none() {
             return false;

@@ -9,7 +9,7 @@ use crate::effects::alert::AlertKind;
 use crate::epoch::join::SPLIT_TOLD_WITHIN;
 use crate::epoch::{EpochState, Turn};
 use crate::lease::Lease;
-use hearth_cib::Entry;
+use hearth_cib::{Entry, Record};
 use hearth_ledger::{LedgerMessage, Relation, RivalOffer};
 use hearth_types::{EpochName, NodeName, ResourceId, Timestamp};
 use hearth_wire::Heartbeat;
@@ -296,7 +296,25 @@ impl EpochState {
         let reason = "it ran alone, too, during the split".to_owned();
         let identity =
             turn.cluster.members.peer(&peer).and_then(|it| it.last_heartbeat.as_ref()).map(|claimed| claimed.identity);
-        turn.cluster.propose(Entry::Unclean { node: peer, reason, running, identity });
+        let ran = !running.is_empty();
+        let entry = Entry::Unclean { node: peer, reason, running, identity };
+        if !turn.cluster.propose(entry.clone()) && ran {
+            self.untold = Some((entry, Timestamp::ZERO));
+        }
+    }
+
+    /// Where the loser is a voter of this epoch, which it never got, nothing was decided when it lost: that is made up for.
+    pub(super) fn tell_what_the_loser_ran(&mut self, turn: &mut Turn<'_>) {
+        let Some((entry, said_at)) = self.untold.as_mut() else { return };
+        let is_known = |record: &Record| match &*entry {
+            Entry::Unclean { node, running, .. } if record.is_unclean_with(node, running) => true,
+            entry => record.clone().apply(record.applied.next(), entry).is_err(),
+        };
+        if turn.cluster.ledger.record().is_none_or(is_known) {
+            self.untold = None;
+        } else if turn.now.since(*said_at) >= REPEAT && turn.agreement.submit(turn.cluster, vec![entry.clone()]) {
+            *said_at = turn.now;
+        }
     }
 
     /// Gives up the own epoch: everything is stopped by the old record, then this node asks to be let in.

@@ -393,3 +393,30 @@ fn an_owner_that_was_cut_off_starts_its_database_again_beside_one_that_it_cannot
          run 753954us",
     );
 }
+
+#[test]
+fn the_winner_of_a_split_starts_what_a_voter_that_never_got_its_epoch_cannot_stop() {
+    // R-LEDGER-6
+    must_be_well(
+        2_200_007_067,
+        "start a
+         start b
+         run 1250000us
+         power-off b
+         reload a 0
+         run 482537us
+         agent b /srv says it runs
+         run 1101921us
+         start b
+         run 29470us
+         power-off a
+         run 638837us
+         agent b web hangs at stop
+         pull b 0
+         run 1517450us
+         start a
+         kill b
+         start b
+         run 288014us",
+    );
+}
