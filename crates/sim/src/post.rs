@@ -198,7 +198,9 @@ impl World {
             return;
         }
         self.site.machines[to].heard_since_boot |= 1 << from;
-        if from + to == 1 && replayed.is_none() && matches!(message, Message::Heartbeat(_)) {
+        // The first heartbeat of a daemon names nobody, and is no sign of life (R-WIRE-4).
+        let names_peer = matches!(&message, Message::Heartbeat(heartbeat) if !heartbeat.peers.is_empty());
+        if from + to == 1 && replayed.is_none() && names_peer {
             self.site.excuse.heard_at[to] = self.site.now;
         }
         let told = matches!(&message, Message::Heartbeat(heartbeat) if heartbeat.epoch.is_some());

@@ -121,3 +121,20 @@ fn packets_that_were_lost_before_a_split_count_into_it() {
          run 689704us",
     );
 }
+
+#[test]
+fn a_daemon_that_lives_too_briefly_to_be_heard_does_not_end_a_silence() {
+    // R-WIRE-4
+    must_be_well(
+        2_300_035_446,
+        "start a
+         start b
+         run 164745us
+         kill b
+         run 270179us
+         start b
+         run 571us
+         lose-state b
+         run 238029us",
+    );
+}
