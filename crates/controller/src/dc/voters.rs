@@ -115,6 +115,10 @@ impl EpochState {
         if now.since(self.invited_at) < REPEAT || !(cluster.ledger.is_sole() || cluster.is_many()) {
             return;
         }
+        // Only a sole voter waits for that word: with another voter the wait would be over (R-MEM-8).
+        if self.awaits_word(cluster, now) {
+            return;
+        }
         // One change of voters at a time, and a proof under way goes first (R-LEDGER-2, R-LEASE-12).
         let changing =
             || cluster.ledger.has_undecided() || !cluster.ledger.accepted_end().is_empty() || cluster.is_proving();

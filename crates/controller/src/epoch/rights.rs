@@ -19,7 +19,7 @@ impl EpochState {
 
     /// A machine that comes back to one that goes on alone says first what still runs there: its daemon may be new and its
     /// state lost, and its scripts are not. Until the record knows that run, nothing is started beside it.
-    fn awaits_word(&self, cluster: &Cluster, now: Timestamp) -> bool {
+    pub(crate) fn awaits_word(&self, cluster: &Cluster, now: Timestamp) -> bool {
         let Some(record) = cluster.ledger.record().filter(|_| cluster.ledger.is_sole()) else { return false };
         cluster.members.peers().any(|(name, peer)| {
             let outside = peer.last_heartbeat.as_ref().is_some_and(|claimed| {

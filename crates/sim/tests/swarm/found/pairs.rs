@@ -420,3 +420,21 @@ fn the_winner_of_a_split_starts_what_a_voter_that_never_got_its_epoch_cannot_sto
          run 288014us",
     );
 }
+
+#[test]
+fn a_sole_voter_takes_no_other_before_the_one_that_it_left_out_has_said_what_runs_there() {
+    // R-MEM-8
+    must_be_well(
+        2_200_031_125,
+        "start a
+         start b
+         run 213250us
+         split b
+         run 523388us
+         power-off a
+         run 213594us
+         lose-state b
+         list a a b c
+         list b a b c",
+    );
+}
