@@ -279,3 +279,22 @@ fn a_machine_that_a_slow_switch_restarts_is_tried_again() {
          run 4912792us",
     );
 }
+
+#[test]
+fn a_start_that_failed_is_not_tried_again_beside_a_peer_that_cannot_be_read() {
+    // R-MEM-6
+    must_be_well(
+        2_400_022_182,
+        "start a
+         start b
+         run 25000us
+         wrong-key a on
+         kill a
+         start a
+         split b
+         agent a nfs fails to start
+         run 4107153us
+         heal
+         run 1093547us",
+    );
+}
