@@ -94,6 +94,12 @@ impl EpochState {
             let text = format!("{} is {}; {} of {count} groups run.", first.id, first.state, count - down.len());
             return Some(Headline::new("degraded", text));
         };
+        // Of groups that wait for each other the first has the way out.
+        let awaited = |waits: &&&GroupView| {
+            let (id, _) = waits.reason.split_once(" must run before it")?;
+            down.iter().filter(dead).find(|group| group.id == id)
+        };
+        let worst = std::iter::successors(Some(worst), awaited).take(down.len()).last()?;
         let others: Vec<&str> =
             down.iter().filter(dead).map(|group| group.id.as_str()).filter(|id| *id != worst.id).collect();
         let also = match others[..] {
