@@ -115,7 +115,7 @@ impl EpochState {
         if now.since(self.invited_at) < REPEAT || !(cluster.ledger.is_sole() || cluster.is_many()) {
             return;
         }
-        // Only a sole voter waits for that word: with another voter the wait would be over (R-MEM-8).
+        // A second voter would end the wait for a returning node to say what still runs there (R-MEM-8).
         if self.awaits_word(cluster, now) {
             return;
         }

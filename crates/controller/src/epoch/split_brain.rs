@@ -303,7 +303,7 @@ impl EpochState {
         }
     }
 
-    /// Where the loser is a voter of this epoch, which it never got, nothing was decided when it lost: that is made up for.
+    /// Proposes what the loser ran until the record shows it. While the loser is a voter, nothing is decided without it.
     pub(super) fn tell_what_the_loser_ran(&mut self, turn: &mut Turn<'_>) {
         let Some((entry, said_at)) = self.untold.as_mut() else { return };
         let is_known = |record: &Record| match &*entry {

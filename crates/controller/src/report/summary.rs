@@ -94,7 +94,7 @@ impl EpochState {
             let text = format!("{} is {}; {} of {count} groups run.", first.id, first.state, count - down.len());
             return Some(Headline::new("degraded", text));
         };
-        // Of groups that wait for each other the first has the way out.
+        // Name the group that the others wait for: only its reason says what to do.
         let awaited = |waits: &&&GroupView| {
             let (id, _) = waits.reason.split_once(" must run before it")?;
             down.iter().filter(dead).find(|group| group.id == id)
