@@ -26,6 +26,9 @@ pub(crate) struct Watchdog {
     pub device: Option<WatchdogDevice>,
     /// A pet was ordered in this boot, which arms it.
     ordered: bool,
+    /// The write behind which the note that says so waits. So does the first pet: the next daemon pets only what it knows of.
+    #[serde(default)]
+    noted_by: u64,
     /// What its driver says.
     armed: Option<Armed>,
     trouble: Option<String>,
@@ -138,12 +141,16 @@ impl Lease {
             // Nothing is known yet of what could run here, and nothing is armed that would reset anything.
             return;
         }
+        if !std::mem::replace(&mut self.watchdog.ordered, true) {
+            fx.volatile_dirty = true;
+            self.watchdog.noted_by = cluster.ticket;
+        }
+        if cluster.durable_ticket < self.watchdog.noted_by && cluster.disk_failed.is_none() {
+            return;
+        }
         self.tell_of_pets(cluster, resources, fx, now, may.is_some());
         let Some(not_after) = may.filter(|_| now >= self.watchdog.next_at) else { return };
         self.watchdog.next_at = now + hearth_config::pet_period(self.watchdog.timeout(), timing.keepalive);
-        if !std::mem::replace(&mut self.watchdog.ordered, true) {
-            fx.volatile_dirty = true;
-        }
         fx.out.push(Output::PetWatchdog { device, not_after });
     }
 
@@ -237,7 +244,10 @@ impl Lease {
         now: Timestamp,
         seen: Result<Armed, String>,
     ) {
-        fx.volatile_dirty |= self.watchdog.armed.as_ref() != seen.as_ref().ok();
+        let is_news = self.watchdog.armed.as_ref() != seen.as_ref().ok();
+        fx.volatile_dirty |= is_news;
+        // The other one of two goes by the last heartbeat.
+        fx.beat_now |= is_news;
         match seen {
             Ok(armed) => {
                 let mut text = format!("The watchdog is armed: {}.", in_words(&armed));
