@@ -310,10 +310,13 @@ impl EpochState {
             Entry::Unclean { node, running, .. } if record.is_unclean_with(node, running) => true,
             entry => record.clone().apply(record.applied.next(), entry).is_err(),
         };
+        let is_due = turn.now.since(*said_at) >= REPEAT && !turn.cluster.ledger.record().is_none_or(is_known);
+        if is_due && turn.agreement.submit(turn.cluster, vec![entry.clone()]) {
+            *said_at = turn.now;
+        }
+        // A sole voter knows it at once, and a permit may clear it again in this turn.
         if turn.cluster.ledger.record().is_none_or(is_known) {
             self.untold = None;
-        } else if turn.now.since(*said_at) >= REPEAT && turn.agreement.submit(turn.cluster, vec![entry.clone()]) {
-            *said_at = turn.now;
         }
     }
 
