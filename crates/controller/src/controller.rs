@@ -130,7 +130,8 @@ impl View<'_> {
         match order {
             Output::StartOp(request) => {
                 let was_asked = request.resource.address().is_some() && request.resource.wire_check;
-                !was_asked && self.epoch.rights(self.cluster, self.lease, self.cluster.last_wake_at).start
+                let rights = self.epoch.rights(self.cluster, self.lease, self.cluster.last_wake_at);
+                !was_asked && rights.start && !rights.only_again
             }
             Output::Fence { node, task: FenceTask::Off | FenceTask::Reboot, .. } => {
                 // One that is turned off because something there did not stop is heard all the time.

@@ -72,7 +72,7 @@ impl Executor {
             local,
             incarnation,
             record: None,
-            rights: Rights { keep: true, start: false, not_after: None },
+            rights: Rights { keep: true, start: false, only_again: false, not_after: None },
             policy: Policy::default(),
             failing: FailurePolicy::default(),
             stop_everything: false,

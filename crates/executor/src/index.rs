@@ -22,6 +22,7 @@ struct Facts {
     stop_all_on_loss: bool,
     /// The right to start, and whether it holds at this moment.
     start: (bool, bool),
+    only_again: bool,
     /// What the record says of this run of this node.
     node: Option<(MemberState, bool)>,
     probing: bool,
@@ -258,6 +259,7 @@ impl Executor {
             stop_everything: self.stop_everything,
             stop_all_on_loss: self.policy.stop_all_on_loss,
             start: (rights.start, rights.start && rights.not_after.is_none_or(|limit| now < limit)),
+            only_again: rights.only_again,
             node: node.map(|node| (node.member, node.probed)),
             probing: !node.is_some_and(|node| node.probed) && self.has_unknown(),
         }

@@ -19,6 +19,9 @@ pub struct Rights {
     pub keep: bool,
     /// It may start, restart and put back what the record assigns to it.
     pub start: bool,
+    /// `start` holds only for what has run here since it was assigned: another node may run the rest (R-MEM-6).
+    #[serde(default)]
+    pub only_again: bool,
     /// Until when `start` holds; none: until told otherwise. Handed on to agents.
     pub not_after: Option<Timestamp>,
 }
@@ -27,7 +30,7 @@ impl Rights {
     /// Whether `next` says the same as this one at `now`, except until when.
     pub(crate) fn goes_on_as(&self, next: &Rights, now: Timestamp) -> bool {
         let holds = |rights: &Rights| rights.not_after.is_none_or(|end| now < end);
-        (self.keep, self.start) == (next.keep, next.start) && holds(self) && holds(next)
+        Rights { not_after: next.not_after, ..*self } == *next && holds(self) && holds(next)
     }
 }
 

@@ -71,6 +71,9 @@ pub(crate) struct Local {
     pub spent: AssignmentId,
     /// It is being restarted in place: what stands behind it in the group must not run meanwhile.
     pub restarting: bool,
+    /// It has run here, and has been wanted here ever since.
+    #[serde(default)]
+    pub has_run: bool,
     /// An address that is ours since we took it or adopted it; it needs no wire check to be put back.
     pub taken: bool,
     /// An address that we lost without being asked: the wire comes first (R-TAKE-6).
@@ -133,6 +136,7 @@ impl Local {
             op: None,
             spent: AssignmentId(0),
             restarting: false,
+            has_run: false,
             taken: false,
             wire_owed: false,
             withdrawn: false,

@@ -123,6 +123,7 @@ impl Executor {
             let ill = matches!(it.state, State::Dirty(_)) || (may_start && it.changed());
             // It may have become well again by itself: the old parameters are back in the record.
             let on_its_way = it.restarting && it.state != State::Running;
+            it.has_run = wish != Intent::Stop && (it.has_run || it.state == State::Running);
             it.unwatched |= wish == Intent::Rest;
             it.restarting = (ill || on_its_way) && !it.is_address() && wish == Intent::Run;
         }
@@ -249,6 +250,9 @@ impl Executor {
     pub(crate) fn hindrance(&self, now: Timestamp, id: &ResourceId, it: &Local, survey: &Survey) -> Option<String> {
         if !self.rights.start || self.rights.not_after.is_some_and(|limit| now >= limit) {
             return Some("this node may not start anything now".into());
+        }
+        if self.rights.only_again && !it.has_run {
+            return Some("a node whose heartbeats are refused may run it".into());
         }
         if !it.home {
             return Some("there is no interface for it".into());

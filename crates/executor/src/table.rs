@@ -20,7 +20,7 @@ use hearth_types::*;
 
 const ME: &str = "a";
 const RUN: Incarnation = Incarnation(11);
-const ALL: Rights = Rights { keep: true, start: true, not_after: None };
+const ALL: Rights = Rights { keep: true, start: true, only_again: false, not_after: None };
 /// More would be a machine that counts something: it is to be left out of [`Machine::fingerprint`].
 const STATES_MAX: usize = 20_000;
 
@@ -58,7 +58,8 @@ fn events() -> Vec<Event> {
     ];
     let changes =
         [AddressChange::Removed, AddressChange::Expired, AddressChange::LifetimeChanged, AddressChange::InterfaceGone];
-    let rights = [ALL, Rights { start: false, ..ALL }, Rights { keep: false, start: false, not_after: None }];
+    let rights =
+        [ALL, Rights { start: false, ..ALL }, Rights { keep: false, start: false, only_again: false, not_after: None }];
     let mut events: Vec<Event> = ends.into_iter().map(Event::Ends).collect();
     events.extend(changes.into_iter().map(Event::Address));
     events.extend([false, true].into_iter().flat_map(|it| [Event::Home(it), Event::Wire(it)]));

@@ -198,15 +198,15 @@ fn clients_led_to_a_machine_that_gives_the_address_up() {
 #[test]
 fn started_without_the_right_to() {
     let mut world = World::ready(&["web"]);
-    world.rights(Rights { keep: true, start: false, not_after: None });
+    world.rights(Rights { keep: true, start: false, only_again: false, not_after: None });
     world.assign("web");
     assert_eq!(world.under_way(), Vec::<String>::new());
     assert!(world.waits("web").is_some());
-    let past = Rights { keep: true, start: true, not_after: Some(world.now) };
+    let past = Rights { keep: true, start: true, only_again: false, not_after: Some(world.now) };
     world.rights(past);
     assert_eq!(world.under_way(), Vec::<String>::new());
     let soon = world.now + Duration::from_millis(300);
-    world.rights(Rights { keep: true, start: true, not_after: Some(soon) });
+    world.rights(Rights { keep: true, start: true, only_again: false, not_after: Some(soon) });
     assert_eq!(world.ops[0].not_after, Some(soon), "the agent looks again");
 }
 
@@ -214,7 +214,7 @@ fn started_without_the_right_to() {
 fn agent_that_came_too_late_counts_as_a_failed_start() {
     let mut world = World::ready(&["web"]);
     let soon = world.now + Duration::from_millis(300);
-    world.rights(Rights { keep: true, start: true, not_after: Some(soon) });
+    world.rights(Rights { keep: true, start: true, only_again: false, not_after: Some(soon) });
     world.assign("web");
     world.now = soon + Duration::from_millis(10);
     world.fail("start web");
@@ -226,7 +226,7 @@ fn agent_that_came_too_late_counts_as_a_failed_start() {
 fn script_that_fails_after_the_lease_was_renewed_is_started_for_ever() {
     let mut world = World::ready(&["web"]);
     let soon = world.now + Duration::from_millis(300);
-    world.rights(Rights { keep: true, start: true, not_after: Some(soon) });
+    world.rights(Rights { keep: true, start: true, only_again: false, not_after: Some(soon) });
     world.assign("web");
     world.now = soon + Duration::from_millis(1);
     world.rights(ALL);
@@ -554,7 +554,7 @@ fn reload_that_was_taken_back_restarts_for_ever() {
 #[test]
 fn stopped_for_a_reload_that_could_not_be_started_again() {
     let mut world = World::running(&["db"]);
-    world.rights(Rights { keep: true, start: false, not_after: None });
+    world.rights(Rights { keep: true, start: false, only_again: false, not_after: None });
     let mut changed = model(&["db"]);
     changed.groups[0].resources[0].args = vec!["-x".into()];
     world.configure_as(changed);

@@ -101,8 +101,13 @@ fn take(world: &mut World, step: &Step) {
         }
         Step::Rights(which) => world.rights(match which {
             0 => NOTHING,
-            1 => Rights { keep: true, start: false, not_after: None },
-            2 => Rights { keep: true, start: true, not_after: Some(world.now + Duration::from_secs(2)) },
+            1 => Rights { keep: true, start: false, only_again: false, not_after: None },
+            2 => Rights {
+                keep: true,
+                start: true,
+                only_again: false,
+                not_after: Some(world.now + Duration::from_secs(2)),
+            },
             _ => ALL,
         }),
         Step::Disturb(at, what) => {

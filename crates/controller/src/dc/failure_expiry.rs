@@ -138,10 +138,6 @@ impl Dc {
 
     /// The DC: what failed too long ago does not count any more. One that failed again meanwhile is refused by the record.
     pub(crate) fn propose_aged(&self, cluster: &mut Cluster, now: Timestamp) {
-        // What failed here may run on a peer that cannot say so (R-MEM-6).
-        if !self.failures.known.is_empty() && cluster.ledger.is_sole() && cluster.any_refused_words(now).is_some() {
-            return;
-        }
         let timeout = |known: &Known| self.flaps.failure_timeout_of(cluster, &known.resource, &known.node);
         let due = |known: &&Known| {
             known.ends_with_time() && timeout(known).is_some_and(|timeout| now.since(known.at) >= timeout)

@@ -90,8 +90,11 @@ impl EpochState {
             self.asked_wire = wanted.into_owned();
             turn.fx.out.push(Output::AskWire { resources: self.asked_wire.iter().cloned().collect() });
         }
+        let silent = turn.cluster.peer().filter(|peer| late || turn.cluster.waits_for_silence(peer));
+        // Refused packets count only while their address answers (R-MEM-6).
+        let is_refused = |peer: &NodeName| turn.cluster.members.refused_of(peer, turn.now).is_some();
         let peers: BTreeSet<NodeName> =
-            turn.cluster.peer().filter(|peer| late || turn.cluster.waits_for_silence(peer)).into_iter().collect();
+            silent.or_else(|| turn.cluster.only_other().filter(is_refused)).into_iter().collect();
         if peers != self.probed_peers {
             self.probed_peers.clone_from(&peers);
             self.peer_asked_since = (!peers.is_empty()).then_some(turn.now);

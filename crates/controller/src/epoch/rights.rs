@@ -49,6 +49,11 @@ impl EpochState {
             LeaseTerm::Until(end) if start => Some(end),
             _ => None,
         };
-        Rights { keep: keep || lease.is_undecided(cluster, now), start, not_after }
+        Rights {
+            keep: keep || lease.is_undecided(cluster, now),
+            start,
+            only_again: cluster.has_rival_unread(now),
+            not_after,
+        }
     }
 }

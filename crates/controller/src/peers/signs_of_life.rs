@@ -53,6 +53,14 @@ impl Cluster {
         self.members.peers().find_map(|(name, _)| self.refused_words(now, name))
     }
 
+    /// Whether such a peer may have gone on alone: no majority and no fence device keeps it from that.
+    pub(crate) fn has_rival_unread(&self, now: Timestamp) -> bool {
+        let is_unread = |name: &NodeName| self.members.refused_of(name, now).is_some_and(|refused| !refused.forged);
+        self.members.peers().any(|(name, _)| is_unread(name))
+            && !self.has_leases()
+            && !self.config.cluster.fencing.is_configured()
+    }
+
     /// Why a peer lives though no heartbeat of it counts; none: nothing says so.
     pub(crate) fn sign_of_life(&self, now: Timestamp, peer: &NodeName) -> Option<SignOfLife> {
         let way = format!("nothing is taken from {peer}; if it is off: `hearth node confirm-off {peer}`");

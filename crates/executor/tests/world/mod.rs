@@ -13,8 +13,8 @@ use std::time::Duration;
 
 pub const ME: &str = "a";
 pub const PEER: &str = "b";
-pub const ALL: Rights = Rights { keep: true, start: true, not_after: None };
-pub const NOTHING: Rights = Rights { keep: false, start: false, not_after: None };
+pub const ALL: Rights = Rights { keep: true, start: true, only_again: false, not_after: None };
+pub const NOTHING: Rights = Rights { keep: false, start: false, only_again: false, not_after: None };
 
 /// `10.0.0.1` is an address, `/srv` a file system, anything else a script; `mail` and a `check` own nothing, and neither does
 /// `db@a`, a copy that hears of the others.
@@ -397,7 +397,7 @@ impl World {
         self.incarnation = Incarnation(self.incarnation.0 + 100);
         self.executor = Executor::new(ME.into(), self.incarnation);
         self.executor.remember_spent(self.record.epoch.clone(), self.spent.clone());
-        self.rights = Rights { keep: true, start: false, not_after: None };
+        self.rights = Rights { keep: true, start: false, only_again: false, not_after: None };
         let adoptable = self.started.clone();
         self.handle(ExecutorInput::Started { adoptable });
         self.handle(ExecutorInput::OpenFailures(self.failures.clone()));
