@@ -120,6 +120,15 @@ impl EpochState {
         ((record.voters.len() - gone.len()) * 2 <= record.voters.len()).then_some(gone)
     }
 
+    /// An epoch that is forgotten before anything was decided in it holds nothing that a person could want back.
+    pub(super) fn give_up_empty_epoch(&mut self, turn: &mut Turn<'_>) {
+        let is_empty = turn.cluster.ledger.record().is_some_and(|record| record.node_order.is_empty());
+        let Some(gone) = is_empty.then(|| self.forgotten_by(turn.cluster)).flatten() else { return };
+        let text = format!("{} lost the cluster state before anything was decided: it is begun anew.", gone.join(", "));
+        turn.fx.events.record_cause(turn.now, Severity::Warning, "left-out", turn.cluster.local.clone(), text);
+        self.stop_by_own_record(turn);
+    }
+
     /// Two epochs can be rivals only where voters have forgotten one: the one that can never again have
     /// a majority gives way. Nobody has to compare offers, for the other one needs nothing of its voters. And who goes on
     /// alone gives way to more than one: they have the list of nodes with which there is a majority.

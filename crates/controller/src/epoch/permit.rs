@@ -34,6 +34,7 @@ impl EpochState {
             return false;
         }
         self.come_back_in(turn);
+        self.give_up_empty_epoch(turn);
         if let Some(refusal) = turn.cluster.own_refusal() {
             self.waiting = Some(Waiting::new(refusal));
             return false;
@@ -68,7 +69,11 @@ impl EpochState {
         if turn.cluster.members.is_alive(peer) || turn.fencing.fencing_confirmation(turn.cluster, peer).is_some() {
             return None;
         }
-        turn.cluster.votes_with_others(peer).or_else(|| turn.cluster.relies_on_our_word(peer))
+        let cluster = &*turn.cluster;
+        cluster
+            .votes_with_others(peer)
+            .or_else(|| cluster.has_other_files(peer))
+            .or_else(|| cluster.relies_on_our_word(peer))
     }
 
     fn ask_for_permit(&mut self, turn: &mut Turn<'_>, peer: &NodeName) -> bool {

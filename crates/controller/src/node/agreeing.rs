@@ -91,6 +91,7 @@ impl Node {
         self.fx.beat_now = true;
         self.epoch.hand_over_to_all(&mut self.cluster, &self.resources, now);
         self.cluster.forget_given_up();
+        self.cluster.forget_other_files();
         self.cluster.rollback.forgot = None;
         if voters.len() == 1 && voters[0] == self.cluster.local {
             self.lease.confirmed = true;

@@ -45,6 +45,7 @@ impl Node {
             self.cluster.note_speech(&mut self.fx, now, heartbeat);
         }
         self.cluster.note_unlisted(&mut self.fx, now, heartbeat, is_listed);
+        self.cluster.note_other_files(heartbeat);
         if !is_listed {
             self.idle.end();
         }

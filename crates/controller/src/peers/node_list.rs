@@ -5,6 +5,7 @@
 use crate::Severity;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
+use crate::peers::quorum::Protocol;
 use hearth_cib::{Entry, MemberState, Record, VOTERS_MAX};
 use hearth_config::Config;
 use hearth_ledger::Relation;
@@ -17,6 +18,8 @@ use std::time::Duration;
 
 /// Strangers that are remembered at once: whoever holds the key could make up any number of names.
 const STRANGERS_MAX: usize = 8;
+/// Name of the note that keeps the digest of an own ha.cf from which that of the peer differed.
+const OTHER_FILES: &str = "other-files";
 
 /// Who is heard and not named here, and who hears us and does not name us. Nothing follows from either but that people are
 /// told: it may be a recording.
@@ -106,6 +109,38 @@ impl Cluster {
                 "{peer} is in a cluster with {}, which ha.cf does not name here; make ha.cf the same on every node, then \
                  restart hearthd here",
                 others.join(", ")
+            )
+        })
+    }
+
+    /// Writes down that the other one of two goes by another ha.cf, by its own heartbeat or by that of a stranger that hears
+    /// it. This node may be restarted before it is asked to go on alone.
+    pub(crate) fn note_other_files(&mut self, heartbeat: &Heartbeat) {
+        if heartbeat.digest.0 == self.digest.0 || !self.ledger.has_no_epoch() || heartbeat.from == self.local {
+            return;
+        }
+        let Protocol::Pair(peer) = self.protocol() else { return };
+        let mut with = heartbeat.peers.iter().map(|report| &report.node).chain(&heartbeat.voters);
+        if heartbeat.from == *peer || with.any(|name| name == peer) {
+            self.ledger.set_note(OTHER_FILES, &self.digest.0.to_string());
+        }
+    }
+
+    /// An epoch has begun here: from now on the record says who is there.
+    pub(crate) fn forget_other_files(&mut self) {
+        if self.ledger.note(OTHER_FILES).is_some() {
+            self.ledger.set_note(OTHER_FILES, "");
+        }
+    }
+
+    /// Why a node without a record does not go on alone by this ha.cf: by another one the peer may found an epoch with a third
+    /// machine, and ask nobody (R-JOIN-2).
+    pub(crate) fn has_other_files(&self, peer: &NodeName) -> Option<String> {
+        let differed = self.ledger.note(OTHER_FILES).and_then(|digest| digest.parse().ok()) == Some(self.digest.0);
+        (differed && self.ledger.has_no_epoch()).then(|| {
+            format!(
+                "{peer} was heard with another ha.cf, and may run with other nodes; make ha.cf the same on every node and start \
+                 hearthd there; if it is off: `hearth node confirm-off {peer}`"
             )
         })
     }
