@@ -3,7 +3,8 @@
 
 use crate::layout::ms;
 use crate::site::Site;
-use hearth_types::{EpochName, ResourceId, Timestamp};
+use hearth_types::{EpochName, Incarnation, MessageNumber, ResourceId, Timestamp};
+use hearth_wire::Heartbeat;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What is permitted now.
@@ -14,6 +15,8 @@ pub struct Excuse {
     unheard_since: Option<Timestamp>,
     /// When each of the two last got a heartbeat of the other; zero: not since one of them was off.
     pub(crate) heard_at: [Timestamp; 2],
+    /// Which one that was.
+    heard: [Option<(Incarnation, MessageNumber)>; 2],
     /// Since when one of the two daemons has not heard the other, whatever the reason.
     apart_since: Option<Timestamp>,
     calm_since: Option<Timestamp>,
@@ -59,6 +62,13 @@ struct Lie {
 impl Excuse {
     pub(crate) fn new(nodes: usize) -> Excuse {
         Excuse { reached: vec![false; nodes], ..Excuse::default() }
+    }
+
+    /// One of a pair gets a heartbeat of the other. The copy that a slow line brings later is no sign of life (R-WIRE-4).
+    pub(crate) fn hears(&mut self, node: usize, now: Timestamp, heartbeat: &Heartbeat) {
+        if self.heard[node].is_none_or(|(run, number)| run != heartbeat.incarnation || number < heartbeat.number) {
+            (self.heard[node], self.heard_at[node]) = (Some((heartbeat.incarnation, heartbeat.number)), now);
+        }
     }
 
     /// Whether anything is excused, or may be soon.

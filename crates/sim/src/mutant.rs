@@ -87,6 +87,10 @@ pub enum Mutant {
     SilenceAccuses,
     /// Nobody minds packets that cannot be read: a peer with another key is taken for dead.
     IgnoresRefused,
+    /// Nobody minds the heartbeats of a machine that goes by another ha.cf.
+    IgnoresOtherFiles,
+    /// Who loses a split, or asks to be let in, names other resources than those that it runs.
+    MisnamesWhatRuns,
     /// Nobody hears who answers on the network for an address.
     IgnoresWire,
     /// Whatever a fence device says counts, whether or not that proves anything.

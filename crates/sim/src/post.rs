@@ -114,6 +114,9 @@ impl World {
                 heartbeat.mark = heartbeat.mark.filter(|_| mutant == Some(Mutant::MarksTooEarly));
                 heartbeat.mark.iter_mut().for_each(|mark| mark.reached += 1);
             }
+            Message::Segment(segment) if self.site.mutant == Some(Mutant::MisnamesWhatRuns) => {
+                misname(&mut Arc::make_mut(segment).bytes);
+            }
             Message::Segment(segment) if mutant == Some(Mutant::IgnoresMarks) => {
                 Arc::make_mut(segment).mark = None;
             }
@@ -199,9 +202,12 @@ impl World {
         }
         self.site.machines[to].heard_since_boot |= 1 << from;
         // The first heartbeat of a daemon names nobody, and is no sign of life (R-WIRE-4).
-        let names_peer = matches!(&message, Message::Heartbeat(heartbeat) if !heartbeat.peers.is_empty());
-        if from + to == 1 && replayed.is_none() && names_peer {
-            self.site.excuse.heard_at[to] = self.site.now;
+        if let Message::Heartbeat(heartbeat) = &message
+            && from + to == 1
+            && replayed.is_none()
+            && !heartbeat.peers.is_empty()
+        {
+            self.site.excuse.hears(to, self.site.now, heartbeat);
         }
         let told = matches!(&message, Message::Heartbeat(heartbeat) if heartbeat.epoch.is_some());
         self.site.machines[to].told_epoch |= u128::from(told) << from;
@@ -220,6 +226,11 @@ impl World {
         }
         // As the edge does: what is for another one never reaches the core.
         if matches!(&message, Message::Segment(segment) if segment.to != self.site.layout.names[to]) {
+            return;
+        }
+        if self.site.mutant == Some(Mutant::IgnoresOtherFiles)
+            && self.site.machines[from].listed != self.site.machines[to].listed
+        {
             return;
         }
         if let Some(came_at) = replayed {
@@ -314,5 +325,23 @@ fn damage(parcel: &Parcel) -> Parcel {
             Parcel::Sealed(bytes)
         }
         Parcel::Open(..) | Parcel::Damaged => Parcel::Damaged,
+    }
+}
+
+/// Changes the first letter of each name in the CBOR lists `may_run` and `running`, of requests and of offers. The
+/// echo of an offer is changed back.
+fn misname(bytes: &mut [u8]) {
+    // The low five bits of a head are the length of what is short.
+    let length = |head: Option<&u8>| usize::from(head.copied().unwrap_or(0) & 0x1f);
+    let is_key = |window: &[u8]| window == b"may_run" || window == b"running";
+    let lists: Vec<usize> = bytes.windows(7).enumerate().filter(|(_, it)| is_key(it)).map(|(at, _)| at + 7).collect();
+    for list in lists {
+        let mut at = list + 1;
+        for _ in 0..length(bytes.get(list)) {
+            if let Some(letter) = bytes.get_mut(at + 1) {
+                *letter ^= 1;
+            }
+            at += 1 + length(bytes.get(at));
+        }
     }
 }

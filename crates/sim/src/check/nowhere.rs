@@ -97,8 +97,9 @@ impl Nowhere {
     /// Whether nothing but cables is in the way of a group.
     fn is_judged(&self, site: &Site, group: &GroupSpec) -> bool {
         let known = |id: &ResourceId| !self.failed.contains(id) && !site.excuse.misleads(id);
-        let calm =
-            !site.excuse.is_any() && !site.excuse.forgot && self.clones.is_empty() && site.layout.moving.is_none();
+        // A copy costs the machine its vote; of three that may be the majority.
+        let forgot = site.excuse.forgot || (site.excuse.cloned && !site.is_pair());
+        let calm = !site.excuse.is_any() && !forgot && self.clones.is_empty() && site.layout.moving.is_none();
         // Over a serial line alone a cluster needs as long as the line does.
         let networks = || (0..site.layout.links.len()).filter(|link| site.layout.interface(*link).is_some());
         let pass = |from, to| networks().any(|link| site.reaches(from, to, link));
@@ -114,7 +115,10 @@ impl Nowhere {
             // What a daemon that was told to stop still has is to be down, however long that takes.
             let has = || group.resources.iter().any(|spec| machine.kernel.runs(&spec.id));
             let stays = !self.leaves(site, node) || !has();
-            stays && machine.awake() && machine.switching == 0 && disk && agents && files && together
+            // A voter that gave its epoch up counts as gone only when everything has stopped there (section 5, `resigned`).
+            let is_out = machine.stated.as_ref().is_some_and(|it| it.epoch.is_none());
+            let is_stuck = is_out && machine.kernel.running.keys().any(|id| self.failed.contains(id));
+            stays && !is_stuck && machine.awake() && machine.switching == 0 && disk && agents && files && together
         };
         calm && !is_in_maintenance(site, group)
             && group.resources.iter().all(|spec| known(&spec.id))

@@ -106,7 +106,9 @@ fn sign(site: &Site, node: usize, other: usize, spec: &ResourceSpec) -> Option<&
     if own.port_taken && networks().count() == site.layout.links.len() {
         return Some(NO_MEDIUM);
     }
-    if own.key_in_use != theirs.key_in_use && networks().any(|link| wired(link) && site.carries(other, node, link)) {
+    // Packets that no listed machine is said to have sent may be those of any cluster on that network.
+    let is_unread = own.key_in_use != theirs.key_in_use && own.listed.contains(&site.layout.names[other]);
+    if is_unread && networks().any(|link| wired(link) && site.carries(other, node, link)) {
         return Some(UNREADABLE);
     }
     (spec.address().is_some() && wired(0)).then_some("sees it answer for that")

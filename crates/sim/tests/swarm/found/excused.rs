@@ -138,3 +138,84 @@ fn a_daemon_that_lives_too_briefly_to_be_heard_does_not_end_a_silence() {
          run 238029us",
     );
 }
+
+#[test]
+fn unreadable_packets_of_a_machine_that_no_file_names_hold_nothing_up() {
+    // R-MEM-6
+    must_be_well(
+        3_100_000_560,
+        "list b a b c
+         start a
+         start b
+         run 2500000us
+         start c
+         run 10836us
+         pull b 0
+         wrong-key a on
+         kill a
+         start a
+         run 525886us
+         pull b 1
+         run 1145062us",
+    );
+}
+
+#[test]
+fn the_copy_of_a_heartbeat_that_a_line_brings_later_ends_no_silence() {
+    // R-WIRE-4
+    must_be_well(
+        4_000_665_045,
+        "start a
+         start b
+         run 355894us
+         kill b
+         run 270179us
+         start b
+         run 571us
+         lose-state b
+         run 238029us",
+    );
+}
+
+#[test]
+fn nothing_is_served_while_a_voter_that_gave_up_its_epoch_cannot_stop() {
+    // R-LEDGER-6
+    must_be_well(
+        4_000_231_106,
+        "start b
+         start a
+         run 78125us
+         power-off a
+         disk b full
+         run 717470us
+         start a
+         run 1841us
+         power-off b
+         run 638837us
+         agent a web hangs at stop
+         pull a 0
+         run 1517450us
+         start b
+         kill a
+         start a
+         run 144007us",
+    );
+}
+
+#[test]
+fn a_copy_of_one_of_two_voters_among_three_costs_the_majority() {
+    // R-LEDGER-3
+    must_be_well(
+        4_100_403_339,
+        "start a
+         run 69581us
+         clone a on
+         run 1380372us
+         start b
+         power-cycle b
+         run 103905us
+         kill a
+         start a
+         run 1171746us",
+    );
+}

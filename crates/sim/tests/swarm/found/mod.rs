@@ -2,15 +2,19 @@
 //! seed, and the acts stand here.
 
 mod excused;
+mod founding;
 mod more;
 mod pairs;
+mod returns;
+mod unread;
 
+use hearth_sim::Mutant;
 use hearth_sim::act::{parse, span};
 use hearth_sim::swarm::{Run, Step, draw, judge};
 use std::time::Duration;
 
-/// Plays acts and waits (`run 25037us`), one a line, in the cluster of that seed, and judges.
-fn must_be_well(seed: u64, story: &str) {
+/// Acts and waits (`run 25037us`), one a line, in the cluster of that seed.
+fn told(seed: u64, story: &str) -> Run {
     let mut run: Run = draw(seed, None);
     run.steps.clear();
     for line in story.lines().map(str::trim).filter(|line| !line.is_empty()) {
@@ -19,6 +23,18 @@ fn must_be_well(seed: u64, story: &str) {
             None => run.steps.push(Step { act: parse(&run.layout, line).expect("an act"), then: Duration::ZERO }),
         }
     }
-    let verdict = judge(&run, None);
+    run
+}
+
+fn must_be_well(seed: u64, story: &str) {
+    let verdict = judge(&told(seed, story), None);
     assert!(verdict.complaints.is_empty(), "{:?}\n{}", verdict.complaints, verdict.story);
+}
+
+/// It is well, and with the mutant something runs twice.
+fn must_rest_on(mutant: Mutant, seed: u64, story: &str) {
+    must_be_well(seed, story);
+    let complaints = judge(&told(seed, story), Some(mutant)).complaints;
+    let is_seen = complaints.iter().any(|it| ["one owner", "shown"].contains(&it.checker));
+    assert!(is_seen, "{mutant:?} is not seen: {complaints:?}");
 }

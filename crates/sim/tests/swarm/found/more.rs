@@ -246,23 +246,6 @@ fn a_pair_that_has_not_begun_and_becomes_three_never_begins() {
 }
 
 #[test]
-fn a_cluster_is_founded_beside_a_machine_that_ran_alone_and_does_not_name_the_founder() {
-    // R-JOIN-1
-    must_be_well(
-        2_000_005_985,
-        "start a
-         run 4017389us
-         start c
-         list b a b c
-         run 44316us
-         split a
-         run 655560us
-         start b
-         run 2153379us",
-    );
-}
-
-#[test]
 fn a_machine_that_a_slow_switch_restarts_is_tried_again() {
     // Its failures end with its boot.
     must_be_well(
@@ -277,24 +260,5 @@ fn a_machine_that_a_slow_switch_restarts_is_tried_again() {
          run 1569217us
          heal
          run 4912792us",
-    );
-}
-
-#[test]
-fn a_start_that_failed_is_not_tried_again_beside_a_peer_that_cannot_be_read() {
-    // R-MEM-6
-    must_be_well(
-        2_400_022_182,
-        "start a
-         start b
-         run 25000us
-         wrong-key a on
-         kill a
-         start a
-         split b
-         agent a nfs fails to start
-         run 4107153us
-         heal
-         run 1093547us",
     );
 }

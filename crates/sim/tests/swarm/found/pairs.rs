@@ -312,24 +312,6 @@ fn a_thawed_owner_takes_its_address_back_before_it_counts_the_other_one_as_silen
 }
 
 #[test]
-fn a_new_daemon_that_hears_nobody_lets_its_silent_addresses_answer_again_beside_their_new_owner() {
-    // R-TAKE-6
-    must_be_well(
-        2_000_028_116,
-        "reload a 2
-         start b
-         start a
-         run 1201526us
-         deaf a on
-         kill a
-         start a
-         run 946685us
-         trouble b 300
-         run 1132083us",
-    );
-}
-
-#[test]
 fn a_stop_is_never_believed_by_a_record_from_a_disk_that_was_put_back() {
     // R-TAKE-1
     must_be_well(
@@ -357,84 +339,14 @@ fn a_stop_is_never_believed_by_a_record_from_a_disk_that_was_put_back() {
 }
 
 #[test]
-fn nothing_runs_while_a_machine_that_is_to_stop_cannot_and_does_not_say_what() {
-    // R-MEM-8
+fn a_script_is_taken_from_a_machine_whose_last_heartbeat_did_not_know_of_its_watchdog() {
+    // R-MEM-1
     must_be_well(
-        2_000_078_590,
+        4_100_386_670,
         "start a
          start b
-         trouble b 300
-         run 220514us
-         pull b 0
-         pull b 1
-         run 502418us
-         stop b
-         run 12862us
-         power-off a
-         run 195997us",
-    );
-}
-
-#[test]
-fn an_owner_that_was_cut_off_starts_its_database_again_beside_one_that_it_cannot_read() {
-    // R-MEM-6
-    must_be_well(
-        2_100_090_545,
-        "start a
-         start b
-         run 99371us
-         pull a 0
-         pull a 1
-         run 535346us
-         wrong-key b on
-         power-cycle b
-         run 1440191us
-         plug a 1
-         run 753954us",
-    );
-}
-
-#[test]
-fn the_winner_of_a_split_starts_what_a_voter_that_never_got_its_epoch_cannot_stop() {
-    // R-LEDGER-6
-    must_be_well(
-        2_200_007_067,
-        "start a
-         start b
-         run 1250000us
-         power-off b
-         reload a 0
-         run 482537us
-         agent b /srv says it runs
-         run 1101921us
-         start b
-         run 29470us
-         power-off a
-         run 638837us
-         agent b web hangs at stop
-         pull b 0
-         run 1517450us
-         start a
+         run 84719us
          kill b
-         start b
-         run 288014us",
-    );
-}
-
-#[test]
-fn a_sole_voter_takes_no_other_before_the_one_that_it_left_out_has_said_what_runs_there() {
-    // R-MEM-8
-    must_be_well(
-        2_200_031_125,
-        "start a
-         start b
-         run 213250us
-         split b
-         run 523388us
-         power-off a
-         run 213594us
-         lose-state b
-         list a a b c
-         list b a b c",
+         run 4746654us",
     );
 }

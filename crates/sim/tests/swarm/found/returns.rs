@@ -1,0 +1,130 @@
+//! A daemon or a machine comes back to one that went on without it.
+
+use super::{must_be_well, must_rest_on};
+use hearth_sim::Mutant;
+
+#[test]
+fn a_new_daemon_that_hears_nobody_lets_its_silent_addresses_answer_again_beside_their_new_owner() {
+    // R-TAKE-6
+    must_rest_on(
+        Mutant::IgnoresWire,
+        2_000_028_116,
+        "reload a 2
+         start b
+         start a
+         run 1201526us
+         deaf a on
+         kill a
+         start a
+         run 946685us
+         trouble b 300
+         run 1132083us",
+    );
+}
+
+#[test]
+fn the_winner_of_a_split_starts_what_a_voter_that_never_got_its_epoch_cannot_stop() {
+    // R-LEDGER-6
+    must_rest_on(
+        Mutant::MisnamesWhatRuns,
+        2_200_007_067,
+        "start a
+         start b
+         run 1250000us
+         power-off b
+         reload a 0
+         run 482537us
+         agent b /srv says it runs
+         run 1101921us
+         start b
+         run 29470us
+         power-off a
+         run 638837us
+         agent b web hangs at stop
+         pull b 0
+         run 1517450us
+         start a
+         kill b
+         start b
+         run 288014us",
+    );
+}
+
+#[test]
+fn a_sole_voter_takes_no_other_before_the_one_that_it_left_out_has_said_what_runs_there() {
+    // R-MEM-8
+    must_rest_on(
+        Mutant::ProbeDenies,
+        2_200_031_125,
+        "start a
+         start b
+         run 213250us
+         split b
+         run 523388us
+         power-off a
+         run 213594us
+         lose-state b
+         list a a b c
+         list b a b c",
+    );
+}
+
+#[test]
+fn nothing_runs_while_a_machine_that_is_to_stop_cannot_and_does_not_say_what() {
+    // R-MEM-8
+    must_rest_on(
+        Mutant::MisnamesWhatRuns,
+        2_000_078_590,
+        "start a
+         start b
+         trouble b 300
+         run 220514us
+         pull b 0
+         pull b 1
+         run 502418us
+         stop b
+         run 12862us
+         power-off a
+         run 195997us",
+    );
+}
+
+#[test]
+fn nothing_starts_while_a_permit_clears_what_a_dead_loser_ran_as_often_as_it_is_told() {
+    // R-LEDGER-6
+    must_be_well(
+        4_100_824_545,
+        "start b
+         start a
+         run 312500us
+         power-off a
+         reload b 0
+         run 1658551us
+         start a
+         run 29470us
+         power-off b
+         run 638837us
+         pull a 0
+         run 1517450us
+         start b
+         kill a
+         start a
+         run 18000us",
+    );
+}
+
+#[test]
+fn a_daemon_that_is_killed_right_after_its_first_pet_leaves_no_note_of_the_watchdog() {
+    // R-LEASE-7
+    must_be_well(
+        4_000_377_346,
+        "start a
+         start b
+         run 100000us
+         freeze a
+         run 1066us
+         kill b
+         start b
+         run 4296990us",
+    );
+}
