@@ -17,15 +17,16 @@ impl<'de> Deserialize<'de> for Controller {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Controller, D::Error> {
         let mut node = Box::<Node>::deserialize(deserializer)?;
         node.cluster.ledger.join_up();
+        node.dc.take_up_plans(&node.cluster);
         Ok(Controller { node })
     }
 }
 
 impl Controller {
-    /// Whether this node can be written down now: nothing waits to be written or said, and the epoch had no more messages
+    /// Whether this node can be written down now: nothing waits to be written, said or planned, and the epoch had no more messages
     /// than are kept. A clone of it, which another thread may write down, can be as well.
     pub fn can_be_written_down(&self) -> bool {
-        self.node.cluster.ledger.is_at_rest()
+        self.node.cluster.ledger.is_at_rest() && self.node.dc.can_be_taken_up(&self.node.cluster)
     }
 
     /// Whether a clone can be made, which does from there on exactly what this node does and shares nothing with it: always

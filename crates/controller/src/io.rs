@@ -2,10 +2,12 @@
 
 use crate::effects::alert::Alert;
 use crate::effects::event::Event;
+use crate::later::Later;
 use hearth_config::FenceDevice;
 use hearth_control::{Reply, Request};
 use hearth_executor::AddressChange;
 use hearth_ledger::Draft;
+use hearth_scheduler::Wished;
 use hearth_types::{AlertId, FenceId, FenceTask, LinkId, NodeName, OpId, OpRequest, OpResult, ResourceId, Timestamp};
 use hearth_wire::{Message, RefusalKind};
 use serde::{Deserialize, Serialize};
@@ -223,6 +225,11 @@ pub enum Input {
         /// When.
         at: Timestamp,
     },
+    /// What [`Output::Plan`] asked for is made.
+    Planned {
+        /// Its number.
+        number: u64,
+    },
 }
 
 /// Carrier of an interface.
@@ -407,5 +414,25 @@ pub enum Output {
     Halt {
         /// Why.
         reason: String,
+    },
+    /// Make this on another thread, then say [`Input::Planned`].
+    #[serde(skip_deserializing)]
+    Plan {
+        /// Its number.
+        number: u64,
+        /// Where resources.crm puts every group.
+        #[serde(skip)]
+        wished: Later<Wished>,
+    },
+    /// As [`Output::Reply`], to be made on another thread.
+    #[serde(skip_deserializing)]
+    ReplyLater {
+        /// Token of the request.
+        token: u64,
+        /// The answer.
+        #[serde(skip)]
+        reply: Later<Reply>,
+        /// Whether more follow.
+        more: bool,
     },
 }

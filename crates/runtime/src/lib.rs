@@ -23,6 +23,7 @@ pub mod director;
 mod fences;
 pub mod files;
 mod gatekeeper;
+mod later;
 mod log;
 mod main_thread;
 mod media;

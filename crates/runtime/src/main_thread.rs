@@ -5,6 +5,7 @@ use crate::control::{self, Askers, ReloadAsked};
 use crate::daemon::{DaemonError, Folders, scripts};
 use crate::fences;
 use crate::files::System;
+use crate::later::{self, Answers};
 use crate::log::{EventLog, Log};
 use crate::messages::{News, Post, ToMain};
 use crate::network::Network;
@@ -44,6 +45,7 @@ pub(crate) struct Main {
     manuals: fences::Manuals,
     claims: Claims,
     askers: Askers,
+    answers: Answers,
     events: EventLog,
     reloads: tokio::sync::mpsc::Receiver<ReloadAsked>,
     pings: JoinHandle<()>,
@@ -91,6 +93,7 @@ impl Main {
             slots,
             manuals: fences::Manuals::default(),
             claims,
+            answers: Answers::start(askers.clone()),
             askers,
             events: EventLog::new(),
             reloads,
@@ -186,6 +189,8 @@ impl Main {
             Output::ProbePeer { nodes } => self.network.probe(nodes),
             Output::Announce { resources, burst } => self.network.announce(&resources, burst),
             Output::Reply { token, reply, more } => self.askers.answer(token, reply, more),
+            Output::ReplyLater { token, reply, more } => self.answers.give((token, reply, more)),
+            Output::Plan { number, wished } => later::plan(number, wished, self.post.clone()),
             Output::Event(event) => {
                 if event.is_shutdown_of(&self.config.cluster.local) {
                     tell_systemd(&[sd_notify::NotifyState::Stopping]);

@@ -17,26 +17,70 @@ pub struct Course {
     wishes: Arc<Wishes>,
 }
 
+/// Where resources.crm wishes every group by one record: the part of a plan that costs what is there.
+#[derive(Clone, Debug)]
+pub struct Wished {
+    by: (Record, Alive),
+    wishes: Arc<Wishes>,
+}
+
+impl Wished {
+    /// Places everything.
+    pub fn by(record: Record, view: Alive) -> Wished {
+        Wished { wishes: Arc::new(wishes(&record, &view)), by: (record, view) }
+    }
+}
+
 impl Course {
     /// Goes on to this record. Gives the groups of which a plan can say something else than before; none: all of them.
     pub fn follow(&mut self, record: &Record, view: &Alive) -> Option<BTreeSet<GroupId>> {
-        let before = self.by.replace((record.clone(), view.clone()));
+        self.follow_by(record, view, || Arc::new(wishes(record, view)))
+    }
+
+    /// The same for the record by which this was wished.
+    pub fn take(&mut self, wished: &Wished) -> Option<BTreeSet<GroupId>> {
+        self.follow_by(&wished.by.0, &wished.by.1, || wished.wishes.clone())
+    }
+
+    /// Whether it has followed this record last.
+    pub fn is_at(&self, record: &Record, view: &Alive) -> bool {
+        let is_same = |by: &Record| (&by.epoch, by.applied) == (&record.epoch, record.applied);
+        self.by.as_ref().is_some_and(|(by, there)| is_same(by) && there == view)
+    }
+
+    /// Whether [`Course::follow`] would place everything anew; [`Wished::by`] can do that elsewhere.
+    pub fn would_place(&self, record: &Record, view: &Alive) -> bool {
+        !view.rules.is_empty() && self.concerned(record, view).is_none_or(|groups| !self.stands(record, &groups))
+    }
+
+    /// The groups of which the record says something else than the one before; none: all of them.
+    fn concerned(&self, record: &Record, view: &Alive) -> Option<BTreeSet<GroupId>> {
         // A machine that the plan itself confirms clean is one more for every group.
         let confirms = record.nodes.values().any(|node| node.unclean.is_some() && node.probed);
-        let before = before.filter(|(_, there)| there == view && !confirms);
-        let known = before.and_then(|(by, _)| Some((record.concerned_since(&by)?, by)));
+        let (by, _) = self.by.as_ref().filter(|(_, there)| there == view && !confirms)?;
         // With such a failure everything leaves a node.
-        let binds_all = view.failing.has(OnFail::Standby);
-        let Some((mut concerned, by)) = known.filter(|(groups, _)| groups.is_empty() || !binds_all) else {
-            self.wishes = Arc::new(wishes(record, view));
+        record.concerned_since(by).filter(|groups| groups.is_empty() || !view.failing.has(OnFail::Standby))
+    }
+
+    fn follow_by(
+        &mut self,
+        record: &Record,
+        view: &Alive,
+        place: impl FnOnce() -> Arc<Wishes>,
+    ) -> Option<BTreeSet<GroupId>> {
+        let concerned = self.concerned(record, view);
+        let stands = !view.rules.is_empty() && concerned.as_ref().is_some_and(|groups| self.stands(record, groups));
+        self.by = Some((record.clone(), view.clone()));
+        let Some(mut concerned) = concerned else {
+            self.wishes = place();
             return None;
         };
         if view.rules.is_empty() {
             return Some(concerned);
         }
-        let changed = match self.stands(record, &by, &concerned) {
+        let changed = match stands {
             true => see_again(record, Arc::make_mut(&mut self.wishes), &concerned),
-            false => self.renew(wishes(record, view)),
+            false => self.renew(place()),
         };
         concerned.extend(changed);
         let around = |wish: &Wish| wish.behind.iter().chain(&wish.ahead).cloned().collect::<Vec<_>>();
@@ -52,7 +96,8 @@ impl Course {
     }
 
     /// Whether everything is wished where it was: nothing has changed but what runs, and that says nothing of promotions.
-    fn stands(&self, record: &Record, by: &Record, concerned: &BTreeSet<GroupId>) -> bool {
+    fn stands(&self, record: &Record, concerned: &BTreeSet<GroupId>) -> bool {
+        let Some((by, _)) = &self.by else { return false };
         let has_roles = |id: &GroupId| self.wishes.get(id).is_some_and(|wish| wish.has_roles);
         record.assignments == by.assignments
             && record.placements == by.placements
@@ -62,11 +107,11 @@ impl Course {
     }
 
     /// Gives the groups of which something else is wished than before.
-    fn renew(&mut self, next: Wishes) -> Vec<GroupId> {
+    fn renew(&mut self, next: Arc<Wishes>) -> Vec<GroupId> {
         let is_other =
             |(id, wish): &(&GroupId, &Wish)| !self.wishes.get(*id).is_some_and(|was| was.says_the_same(wish));
         let changed = next.iter().filter(is_other).map(|(id, _)| id.clone()).collect();
-        self.wishes = Arc::new(next);
+        self.wishes = next;
         changed
     }
 }

@@ -27,7 +27,7 @@ use hearth_placement::Rules;
 use hearth_types::{FailurePolicy, GroupId, GroupSpec, NodeName};
 use serde::{Deserialize, Serialize};
 
-pub use course::Course;
+pub use course::{Course, Wished};
 pub use verdict::MONITOR_FAILURES;
 
 /// What the record does not hold: who is there at this moment, as the DC sees it.

@@ -103,6 +103,11 @@ impl World {
             Output::Volatile { text } => machine.volatile = Some(text.to_string()),
             Output::VolatileLease { until } => machine.lease = Some(until),
             Output::Reply { token, reply, more } => self.answered(node, token, *reply, more),
+            Output::ReplyLater { token, reply, more } => self.answered(node, token, reply.get().clone(), more),
+            Output::Plan { number, .. } => {
+                let (span, run) = (machine.rng.span(us(100), ms(20)), machine.run);
+                self.push(span, What::Planned { node, run, number });
+            }
             Output::Event(event) => self.take_event(node, event),
             Output::Halt { .. } => {
                 machine.halted = true;

@@ -283,6 +283,10 @@ impl World {
                     self.feed(node, Input::AlertFinished { id, result: Ok(String::new()), took: ms(20) });
                 }
             }
+            What::Planned { node, run, number } if self.site.machines[node].run == run => {
+                self.feed(node, Input::Planned { number });
+            }
+            What::Planned { .. } => {}
             What::ChangesList { node, run, id, change, commit } => self.change_list(node, (run, id), &change, commit),
             What::SlotLook { node, run } => self.slot_look(node, run),
             What::SlotSaid { node, run, seen } => self.slot_said(node, run, seen),

@@ -69,6 +69,8 @@ pub enum What {
     ChangesList { node: usize, run: u64, id: u64, change: hearth_config::ListChange, commit: bool },
     /// A machine that was reset has booted.
     Boot { node: usize },
+    /// The thread of a daemon that places everything is done.
+    Planned { node: usize, run: u64, number: u64 },
     /// A daemon that was thawed comes to what waited.
     Awake { node: usize, run: u64 },
     /// A broken node (mutant) obeys an order again.

@@ -115,6 +115,8 @@ pub fn overtakes(output: &Output) -> bool {
             | Output::VolatileLease { .. }
             | Output::PetWatchdog { .. }
             | Output::ResetSelf { .. }
+            | Output::Plan { .. }
+            | Output::ReplyLater { .. }
             | Output::Slot { .. }
             | Output::Tiebreaker { .. }
     )

@@ -35,6 +35,9 @@ pub(crate) struct Dc {
     pub failures: FailureAges,
     /// Machines and resources that flap.
     pub flaps: FlapDamping,
+    /// How many placements the driver was asked for.
+    #[serde(default)]
+    pub placements: u64,
     /// What is still to be planned.
     #[serde(skip)]
     pub plans: Plans,

@@ -1,12 +1,15 @@
 //! What the DC plans: only for groups of which something has changed since they were planned last, and only so many with one
-//! input, so that no beat waits for a decision about hundreds of others.
+//! input, so that no beat waits for a decision about hundreds of others. Where resources.crm puts each of many is worked out
+//! by the driver.
 
+use crate::Output;
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::Effects;
 use crate::fencing::Fencing;
+use crate::later::{Later, is_large};
 use hearth_cib::Record;
-use hearth_scheduler::{Alive, Course};
+use hearth_scheduler::{Alive, Course, Wished};
 use hearth_types::{GroupId, Timestamp};
 use std::collections::BTreeSet;
 
@@ -14,6 +17,8 @@ use std::collections::BTreeSet;
 const LOOKS: usize = 128;
 /// Entries that are proposed with one input: each is applied, written down and said.
 const ENTRIES: usize = 32;
+/// Placements in a row that may be out of date when they come. The next one is made here, or none might ever be used.
+const OUTDATED: u32 = 4;
 
 /// Where planning stands. It follows from the record, and whoever does not know it plans for all groups.
 #[derive(Clone, Debug, Default)]
@@ -28,6 +33,10 @@ pub(crate) struct Plans {
     entries: usize,
     /// The rest waits for nothing but the next input.
     goes_on: bool,
+    /// The placement that the driver works on, and whether it has said that it is done.
+    asked: Option<(Later<Wished>, bool)>,
+    /// How many were ordered since the last one was used.
+    tries: u32,
     /// Groups that were looked at since the beginning.
     pub looked: u64,
 }
@@ -41,15 +50,41 @@ impl Plans {
 
     /// Whether no group waits for its turn.
     pub(crate) fn are_made(&self) -> bool {
-        self.open.is_empty()
+        self.open.is_empty() && self.asked.is_none()
     }
 
-    /// The groups whose turn it is.
-    fn next(&mut self, record: &Record, alive: &Alive) -> Vec<GroupId> {
-        match self.course.follow(record, alive) {
+    fn concern(&mut self, record: &Record, groups: Option<BTreeSet<GroupId>>) {
+        match groups {
             Some(groups) => self.open.extend(groups.iter().filter_map(|id| record.model.position(id))),
             None => self.open = (0..record.model.groups.len()).collect(),
         }
+    }
+
+    /// Goes on to this record. False: the driver is to place everything first, which `order` tells it.
+    fn follow(&mut self, record: &Record, alive: &Alive, order: impl FnOnce(Later<Wished>)) -> bool {
+        if let Some((wished, _)) = self.asked.take() {
+            let groups = self.course.take(wished.get());
+            self.concern(record, groups);
+            if self.course.is_at(record, alive) {
+                self.tries = 0;
+                return true;
+            }
+        }
+        if is_large(record) && self.tries < OUTDATED && self.course.would_place(record, alive) {
+            let by = (record.clone(), alive.clone());
+            let wished = Later::new(move || Wished::by(by.0, by.1));
+            (self.asked, self.tries) = (Some((wished.clone(), false)), self.tries + 1);
+            order(wished);
+            return false;
+        }
+        self.tries = 0;
+        let groups = self.course.follow(record, alive);
+        self.concern(record, groups);
+        true
+    }
+
+    /// The groups whose turn it is.
+    fn next(&mut self, record: &Record) -> Vec<GroupId> {
         let left = self.open.iter().nth(self.looks).copied().map(|at| self.open.split_off(&at)).unwrap_or_default();
         let places = std::mem::replace(&mut self.open, left);
         self.looks -= places.len();
@@ -65,6 +100,36 @@ impl Dc {
         self.plans.goes_on.then_some(Timestamp(cluster.last_wake_at.0 + 1))
     }
 
+    /// The driver has made the placement of that number.
+    pub(crate) fn take_planned(&mut self, number: u64) {
+        if let Some((_, is_done)) = self.plans.asked.as_mut().filter(|_| number == self.placements) {
+            *is_done = true;
+        }
+    }
+
+    /// This node does not lead: what it had planned by is of no use to it any more.
+    pub(crate) fn forget_plans(&mut self) {
+        if self.planned.take().is_some() || !self.plans.are_made() {
+            self.plans = Plans { looked: self.plans.looked, ..Plans::default() };
+        }
+    }
+
+    /// Whether a node that is read from a checkpoint plans as this one does, by [`Dc::take_up_plans`]. In a small cluster it
+    /// looks at all groups at once, and comes to the same.
+    pub(crate) fn can_be_taken_up(&self, cluster: &Cluster) -> bool {
+        let Some(record) = cluster.record_with_pending().filter(|record| is_large(record)) else { return true };
+        self.plans.are_made() && (self.planned.is_none() || self.is_planned(cluster, record))
+    }
+
+    /// Finds again what a checkpoint leaves out.
+    pub(crate) fn take_up_plans(&mut self, cluster: &Cluster) {
+        let Some(record) = cluster.record_with_pending().filter(|record| is_large(record)) else { return };
+        if let Some((_, alive, _)) = self.planned.as_mut() {
+            (alive.rules, alive.failing) = (cluster.config.rules.clone(), cluster.config.failing.clone());
+            self.plans.course.follow(record, alive);
+        }
+    }
+
     pub(crate) fn propose_plan(&mut self, cluster: &mut Cluster, fencing: &mut Fencing, fx: &mut Effects) {
         self.plans.begin(cluster.last_wake_at);
         self.plans.goes_on = false;
@@ -72,8 +137,8 @@ impl Dc {
         if (self.is_planned(cluster, record) && self.plans.are_made()) || fencing.waits_for_unseen(cluster, fx) {
             return;
         }
-        if cluster.ledger.undecided() >= ENTRIES {
-            // What is decided brings the next input.
+        if cluster.ledger.undecided() >= ENTRIES || matches!(self.plans.asked, Some((_, false))) {
+            // What is decided, or placed, brings the next input.
             return;
         }
         if self.plans.looks == 0 || self.plans.entries == 0 {
@@ -82,7 +147,14 @@ impl Dc {
         }
         let Some(record) = cluster.record_with_pending().cloned() else { return };
         let alive = self.alive(cluster);
-        let groups = self.plans.next(&record, &alive);
+        let order = |wished| {
+            self.placements += 1;
+            fx.out.push(Output::Plan { number: self.placements, wished });
+        };
+        if !self.plans.follow(&record, &alive, order) {
+            return;
+        }
+        let groups = self.plans.next(&record);
         let mut actions = self.plans.course.plan_for(&groups).into_iter();
         self.planned = Some((record.applied, alive, record.epoch.clone()));
         for action in actions.by_ref().take(self.plans.entries) {

@@ -111,6 +111,7 @@ impl Node {
     pub(super) fn update_record(&mut self, now: Timestamp) {
         if !self.cluster.ledger.is_dc() || self.cluster.cannot_write() || !self.lease.confirmed {
             self.cluster.pending_record = None;
+            self.dc.forget_plans();
             self.cluster.wire_versions.next_since = None;
             return;
         }

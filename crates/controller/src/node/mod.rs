@@ -2,6 +2,7 @@
 
 mod agreeing;
 mod hearing;
+mod looks;
 mod people;
 mod running;
 
@@ -214,6 +215,7 @@ impl Node {
                 self.rewriting.take_file_written(&self.cluster, &mut self.fx, now, id, &result);
                 self.node_changes.take_list_changed(&self.cluster, &mut self.agreement, id, result);
             }
+            Input::Planned { number } => self.dc.take_planned(number),
             Input::Deadline => {}
             Input::Rhythm { at } => self.cluster.next_keepalive_at = self.cluster.next_keepalive_at.min(at),
             Input::Shutdown { by } => self.cluster.begin_shutdown(&mut self.fx, now, by, None),

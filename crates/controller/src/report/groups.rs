@@ -137,9 +137,8 @@ impl View<'_> {
     pub(super) fn group_views(&self, record: Option<&Record>) -> Vec<GroupView> {
         let Some(record) = record else { return Vec::new() };
         let plan = hearth_scheduler::plan(record, &self.dc.alive(self.cluster));
-        let view = |group: &GroupSpec| {
-            let assignment = record.assignments.get(&group.id);
-            let placement = plan.placements.iter().find(|placement| placement.group == group.id);
+        let view = |(group, placement): (&GroupSpec, &Placement)| {
+            let (assignment, placement) = (record.assignments.get(&group.id), Some(placement));
             let state = self.resources.group_state(self.cluster, record, group);
             let waits = group.resources.iter().find_map(|it| self.resources.waiting.get(&it.id));
             let reason = match (state, blocked(placement)) {
@@ -160,7 +159,7 @@ impl View<'_> {
                 asked: nodes_asked(record, &group.id),
             }
         };
-        record.model.groups.iter().map(view).collect()
+        record.model.groups.iter().zip(&plan.placements).map(view).collect()
     }
 
     /// Explains one placement.

@@ -10,7 +10,7 @@ use hearth_wire::{Message, RefusalKind, Segment};
 use proptest::prelude::*;
 use std::time::Duration;
 
-const KINDS: usize = 33;
+const KINDS: usize = 34;
 
 /// The place of each kind in [`kinds`]; a new one has to be added to both.
 fn place(input: &Input) -> usize {
@@ -49,6 +49,7 @@ fn place(input: &Input) -> usize {
         Input::Watched { .. } => 31,
         Input::WireRound { .. } => 32,
         Input::Rhythm { .. } => 33,
+        Input::Planned { .. } => 34,
     }
 }
 
@@ -149,6 +150,7 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
         Input::Watched { resource: text.as_str().into() },
         Input::WireRound { resources: vec![text.into(); number as usize % 3] },
         Input::Rhythm { at: Timestamp(number) },
+        Input::Planned { number },
     ]
 }
 

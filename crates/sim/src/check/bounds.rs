@@ -13,6 +13,8 @@ const OUTPUTS_MAX: usize = 3000;
 /// Inputs of one node in a second beyond which machines keep each other busy, for each two of them and with a keepalive of
 /// 50 ms.
 const INPUTS_MAX: u32 = 400;
+/// What one group brings a node when it starts or moves: all of them may within a second.
+const INPUTS_EACH: u32 = 40;
 /// Writes that one node orders in a second beyond which something is decided over and over. A disk that hung ends those of
 /// many seconds in one.
 const WRITES_MAX: u32 = 250;
@@ -79,7 +81,8 @@ impl Checker for Bounds {
                 let inputs = in_this_second(&mut self.inputs, site.now, *node);
                 let nodes = site.machines.len() as u32;
                 let oftener = (ms(50).as_micros() / site.layout.timing.keepalive.as_micros().max(1)).max(1) as u32;
-                if exceeds(inputs, INPUTS_MAX * oftener * nodes * nodes) {
+                let groups = site.layout.variants.iter().map(Vec::len).max().unwrap_or(0) as u32;
+                if exceeds(inputs, (INPUTS_MAX * oftener * nodes * nodes).max(INPUTS_EACH * groups)) {
                     blame.that(format!("{} has {inputs} inputs within a second", site.name(*node)));
                 }
                 if *count > OUTPUTS_MAX {
@@ -87,8 +90,7 @@ impl Checker for Bounds {
                 }
                 for _ in 0..*writes {
                     let writes = in_this_second(&mut self.writes, site.now, *node);
-                    let groups = site.layout.variants.iter().map(Vec::len).max().unwrap_or(0);
-                    let most = WRITES_MAX.max(WRITES_EACH * (site.machines.len() + groups) as u32);
+                    let most = WRITES_MAX.max(WRITES_EACH * (nodes + groups));
                     if exceeds(writes, most) {
                         blame.that(format!("{} orders {writes} writes within a second", site.name(*node)));
                     }

@@ -17,6 +17,7 @@ mod claims;
 mod clock;
 mod crowd;
 mod groups;
+mod large;
 mod lies;
 mod migration;
 mod more_nodes;
