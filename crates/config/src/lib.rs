@@ -32,6 +32,7 @@ mod published;
 mod quotes;
 mod report;
 mod secret;
+mod size;
 mod source;
 mod span;
 mod value;
@@ -80,6 +81,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
         let reader = haresources::Reader::new(text, sources, who, &file.defaults, environment, &mut devices);
         rules = crm::resources(text, who, reader, &mut groups);
     }
+    size::check(&groups, file.cluster.nodes.len(), if rules.is_empty() { &mut resources } else { &mut devices });
     haresources::unchecked(&mut groups, &file.unchecked, sources.haresources.as_deref().unwrap_or(""), &mut main);
     let has_device = file.cluster.fencing.is_configured();
     let text = sources.ha_cf.as_deref().unwrap_or("");
