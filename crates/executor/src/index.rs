@@ -136,7 +136,7 @@ impl Executor {
     }
 
     /// Whether anything was not looked at yet.
-    pub(crate) fn has_unknown(&self) -> bool {
+    pub fn has_unknown(&self) -> bool {
         match self.index.facts {
             Some(_) => self.index.unknown > 0,
             None => self.resources.values().any(|it| it.state == State::Unknown),

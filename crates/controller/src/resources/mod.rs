@@ -190,9 +190,7 @@ impl Resources {
     }
 
     pub(crate) fn everything_is_known(&self) -> bool {
-        let Some(shadow) = &self.shadow else { return false };
-        let unknown = |id: &ResourceId| self.executor.local_state(id) == hearth_executor::LocalState::Unknown;
-        !shadow.model.resources().any(|(_, spec)| unknown(&spec.id))
+        self.shadow.is_some() && !self.executor.has_unknown()
     }
 
     /// What is not confirmed stopped here.
