@@ -13,6 +13,8 @@ use hearth_types::{Incarnation, LinkId, MessageNumber, Timestamp};
 use hearth_wire::{KeyRing, Message, Method, RefusalKind};
 use std::sync::Arc;
 
+/// Most machines that a seed draws.
+const FEW: usize = 10;
 /// Bytes that an unsealed packet counts for on a line: a heartbeat of a pair, sealed, has about so many.
 const TYPICAL_BYTES: usize = 220;
 
@@ -72,6 +74,11 @@ impl World {
             }
         }
         let heartbeat = matches!(message, Message::Heartbeat(_));
+        // Each drops what is for another one: of dozens of machines, to carry it there would be all the work.
+        let only = match &message {
+            Message::Segment(segment) if self.site.machines.len() > FEW => self.site.layout.node(segment.to.as_str()),
+            _ => None,
+        };
         let parcel = self.pack(node, link, version, message);
         let Some(parcel) = parcel else { return };
         let bytes = if let Parcel::Sealed(bytes) = &parcel { bytes.len() } else { TYPICAL_BYTES };
@@ -79,7 +86,7 @@ impl World {
         let Some(index) = self.site.machines[node].media.get(usize::from(link.0)).copied() else { return };
         let link = LinkId(index as u8);
         for to in self.others(node) {
-            if !self.site.carries(node, to, index) {
+            if only.is_some_and(|only| only != to) || !self.site.carries(node, to, index) {
                 continue;
             }
             let now = self.site.now;

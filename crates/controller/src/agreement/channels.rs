@@ -20,6 +20,8 @@ use std::time::Duration;
 pub(crate) const OUT_OF_TURN: Duration = Duration::from_millis(2);
 /// Machines that may answer each other so often: of twice as many, four times as many packets would come of it.
 const FEW: u32 = 8;
+/// Outputs of one input behind which no further channel sends: a record for 95 nodes at once would hold up the next beat.
+const OUTPUTS: usize = 512;
 /// Span between two questions for decided entries.
 const ASK_EVERY: Duration = Duration::from_millis(20);
 
@@ -331,6 +333,10 @@ impl Agreement {
         let mark = Some(cluster.rollback.ordered());
         let (mut channels, mut segments) = (std::mem::take(&mut self.channels), Vec::new());
         for (node, channel) in &mut channels {
+            if fx.out.len() >= OUTPUTS {
+                // The others are due, and bring the next input.
+                break;
+            }
             channel.keep_pace(now, cluster.pace_to(node));
             channel.poll(now, &mut segments);
             for segment in segments.drain(..) {

@@ -2,6 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::epoch::{EpochState, Turn};
+use crate::later::is_large;
 use crate::peers::address_names::names;
 use crate::peers::quorum::Protocol;
 use crate::resources::Resources;
@@ -46,7 +47,8 @@ impl Cluster {
     /// Whether the peer has been silent for so long that evidence is gathered (R-TAKE-6): from warntime on.
     fn peer_is_late(&self, now: Timestamp) -> bool {
         match self.protocol() {
-            Protocol::Majority => self.holder_is_late(now),
+            // Dozens of nodes that ask for hundreds of addresses would flood the network: who is given one asks then.
+            Protocol::Majority => !self.record().is_some_and(is_large) && self.holder_is_late(now),
             Protocol::Pair(peer) => {
                 let silent = now.since(self.members.silent_since(peer)) >= self.config.cluster.timing.warntime;
                 silent || !self.members.is_alive(peer)

@@ -14,6 +14,8 @@ use std::time::Duration;
 /// Until then somebody serves: a daemon that has just been started waits for initdead (1.5 s), a machine that is gone counts
 /// as lost after deadtime, and scripts before the address take some 100 ms each.
 const SERVED_WITHIN: Duration = ms(4000);
+/// Groups are placed 32 at a time, each time behind two writes: so much longer the last of hundreds waits for each such turn.
+const TURN: (usize, Duration) = (32, ms(500));
 /// Between two looks.
 const EVERY: Duration = ms(100);
 
@@ -82,7 +84,7 @@ impl Nowhere {
                 continue;
             };
             let since = *self.since.entry(group.id.clone()).or_insert(site.now);
-            if site.now.since(since) > SERVED_WITHIN {
+            if site.now.since(since) > SERVED_WITHIN + TURN.1 * (groups.len() / TURN.0) as u32 {
                 let (id, name) = (&down.id, site.name(able));
                 blame.that(format!("{name} could serve {id}, and nobody has since {since}"));
                 self.since.clear();
