@@ -12,6 +12,9 @@ const LOST: &str = "the state of this node cannot be written to its disk, so not
 const TOO_LATE: &str = "the disk has held the order back until it was not right any more";
 const UNKNOWN: &str = "the state of this node cannot be written to its disk, so it does not know whether that was done";
 
+/// Outputs among which an earlier copy of a segment is looked for.
+const LOOKED_BACK: usize = 64;
+
 /// What follows when a persist has ended.
 #[derive(Debug)]
 pub enum Next {
@@ -48,7 +51,10 @@ impl PersistBarrier {
     pub fn offer(&mut self, output: Output) -> Option<Output> {
         match self.batches.back_mut() {
             Some((_, batch)) if !overtakes(&output) => {
-                batch.push(output);
+                match batch.iter_mut().rev().take(LOOKED_BACK).find(|held| repeats(&output, held)) {
+                    Some(held) => *held = output,
+                    None => batch.push(output),
+                }
                 None
             }
             _ => Some(output),
@@ -90,6 +96,15 @@ impl PersistBarrier {
         }
         released
     }
+}
+
+/// Whether a segment says again what waits already. [A disk that hangs would keep every repetition, and send all at once.]
+fn repeats(output: &Output, held: &Output) -> bool {
+    fn said(output: &Output) -> Option<impl PartialEq> {
+        let Output::Send { link, message: Message::Segment(it), .. } = output else { return None };
+        Some((it.number, link, it.session, it.to_session, it.ask, it.to_incarnation, &it.to))
+    }
+    said(output).is_some_and(|it| said(held) == Some(it))
 }
 
 /// Heartbeats and the gate do not depend on the disk, and neither does an answer that only tells what is, or that nothing

@@ -84,7 +84,8 @@ impl Waiting {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct EpochState {
     asks: BTreeMap<ResourceId, Ask>,
-    peer_asked_since: Option<Timestamp>,
+    /// Since when the peer is asked whether it is there.
+    pub peer_asked_since: Option<Timestamp>,
     peer_answered: BTreeMap<NodeName, Timestamp>,
     pub resigned: Option<EpochName>,
     /// What this node waits for before it goes on.

@@ -292,7 +292,9 @@ impl Node {
         self.fencing.forget_wanted();
         self.fencing.earn_fencing_right(&self.cluster, &self.lease, &mut self.fx);
         let confirmed = self.lease.confirmed;
-        self.cluster.judge_signs(now, |cluster, peer| self.fencing.fencing_confirmation(cluster, peer).is_some());
+        self.cluster.judge_signs(now, self.epoch.peer_asked_since, |cluster, peer| {
+            self.fencing.fencing_confirmation(cluster, peer).is_some()
+        });
         let (epoch, mut turn) = self.epoch_turn(now);
         if epoch.judge_permit(&mut turn) {
             self.drain_ledger(now);

@@ -56,9 +56,8 @@ impl Cluster {
     /// Whether such a peer may have gone on alone: no majority and no fence device keeps it from that.
     pub(crate) fn has_rival_unread(&self, now: Timestamp) -> bool {
         let is_unread = |name: &NodeName| self.members.refused_of(name, now).is_some_and(|refused| !refused.forged);
-        self.members.peers().any(|(name, _)| is_unread(name))
-            && !self.has_leases()
-            && !self.config.cluster.fencing.is_configured()
+        let is_bound = self.has_leases() || self.config.cluster.fencing.is_configured();
+        !is_bound && self.members.peers().any(|(name, peer)| !peer.is_alive() && is_unread(name))
     }
 
     /// Why a peer lives though no heartbeat of it counts; none: nothing says so.
@@ -146,8 +145,13 @@ impl Cluster {
     }
 
     /// Whether refused packets count: while somebody answers where the peer is. Whoever only writes its address on them
-    /// cannot. And a person's word that it is off overrules them.
-    pub(crate) fn judge_signs(&mut self, now: Timestamp, is_off: impl Fn(&Cluster, &NodeName) -> bool) {
+    /// cannot. And a person's word that it is off overrules them. `since`: when this node began to ask there.
+    pub(crate) fn judge_signs(
+        &mut self,
+        now: Timestamp,
+        since: Option<Timestamp>,
+        is_off: impl Fn(&Cluster, &NodeName) -> bool,
+    ) {
         let Some(peer) = self.only_other() else { return };
         let lease = self.config.cluster.timing.lease();
         let asked_at = self.connectivity.wire.asked_at();
@@ -158,7 +162,9 @@ impl Cluster {
             self.members.serves(now, &peer, silence * 2);
         }
         let Some(refused) = self.members.refused_of(&peer, now) else { return };
-        let asked = !self.addresses_of(&peer).is_empty() && now.since(refused.since) >= lease;
+        let asked = !self.addresses_of(&peer).is_empty()
+            && now.since(refused.since) >= lease
+            && (refused.forged || since.is_some_and(|since| now.since(since) >= silence));
         let forged = is_off(self, &peer) || (asked && !self.connectivity.wire.has_answered(now, &peer, lease));
         if forged != refused.forged {
             self.members.judge_refused(&peer, forged);

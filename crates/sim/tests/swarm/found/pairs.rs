@@ -350,3 +350,20 @@ fn a_script_is_taken_from_a_machine_whose_last_heartbeat_did_not_know_of_its_wat
          run 4746654us",
     );
 }
+
+#[test]
+fn a_disk_that_hung_for_long_sends_every_repetition_at_once() {
+    // R-LEDGER-8
+    must_be_well(
+        4_500_018_192,
+        "start b
+         start a
+         run 48049us
+         disk b hangs
+         run 1197883us
+         kill a
+         run 9723734us
+         split b
+         run 502144us",
+    );
+}

@@ -105,3 +105,31 @@ fn a_start_that_a_slow_disk_held_back_is_carried_out_beside_such_a_peer() {
          run 770378us",
     );
 }
+
+#[test]
+fn refused_packets_count_as_forged_before_their_sender_was_asked_for() {
+    // R-MEM-6
+    must_rest_on(
+        Mutant::IgnoresRefused,
+        4_500_010_205,
+        "package b 2
+         start a
+         run 116874us
+         start b
+         run 2500000us
+         clear a
+         freeze b
+         trouble a 300
+         run 4705476us
+         kill b
+         disk b hangs
+         kill a
+         start a
+         start b
+         run 4865us
+         wrong-key b on
+         kill b
+         start b
+         run 748132us",
+    );
+}
