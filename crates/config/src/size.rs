@@ -7,9 +7,10 @@ use hearth_types::{GroupSpec, ResourceSpec};
 /// That message, less what the record says of 96 nodes.
 const ROOM: usize = (1 << 20) - 96 * 300;
 
-/// What a resource that runs takes in the record, as a group of its own: its name stands there eight times.
+/// What a resource that runs takes in the record, as a group of its own: its name stands there eight times, and
+/// why it was moved last.
 fn bytes(spec: &ResourceSpec) -> usize {
-    470 + 8 * spec.id.as_str().len()
+    600 + 8 * spec.id.as_str().len()
 }
 
 /// Refuses more than fit. One node alone sends nothing.

@@ -118,6 +118,6 @@ fn pieces_of_a_file_never_panic() {
 #[test]
 fn more_resources_than_the_record_holds_are_refused() {
     let file = |count: usize| (0..count).map(|at| format!("primitive r{at} apache\n")).collect::<String>();
-    assert_eq!(config(&file(1900)).resources.groups.len(), 1900);
-    assert_eq!(codes(&read(&file(2100), None), Level::Error), ["too-many-resources"]);
+    assert_eq!(config(&file(1500)).resources.groups.len(), 1500);
+    assert_eq!(codes(&read(&file(1700), None), Level::Error), ["too-many-resources"]);
 }

@@ -5,16 +5,22 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+/// Nodes that a reason names. It stays in the record, for each group.
+const NAMED: usize = 4;
+
 /// Why that one is the first to be had.
 pub(super) fn first_reason(first: &Candidate, candidates: &[Candidate]) -> String {
     let better = candidates.iter().take_while(|candidate| candidate.node != first.node);
-    let better: Vec<String> = better
+    let more = better.clone().count().saturating_sub(NAMED);
+    let mut better: Vec<String> = better
+        .take(NAMED)
         .map(|candidate| match &candidate.obstacle {
             Some(obstacle) => since::hindered(&candidate.node, &obstacle.text),
             None if candidate.pings < first.pings => since::reaches_fewer(&candidate.node),
             None => format!("{} has more groups", candidate.node),
         })
         .collect();
+    better.extend((more > 0).then(|| format!("{more} more were passed over")));
     if !better.is_empty() {
         return better.join("; ");
     }
