@@ -89,6 +89,11 @@ impl Cluster {
         if !empty && !differs {
             return;
         }
+        // They founded by the same ha.cf: if one has changed since, this list may not be theirs.
+        let has_other_files = |voter| self.voter_heartbeat(voter).is_some_and(|it| it.digest.0 != self.digest.0);
+        if empty && record.voters.iter().any(has_other_files) {
+            return;
+        }
         let others = self.members.peers().filter(|(_, peer)| peer.is_alive());
         let claimed: Vec<(u64, u64)> =
             others.filter_map(|(_, peer)| peer.last_heartbeat.as_ref()).map(|claimed| claimed.digest).collect();

@@ -248,7 +248,9 @@ impl Node {
             self.cluster.change_media(&mut self.fx, now, &before.cluster.media, &gone);
         }
         let record_differs = self.cluster.ledger.record().is_some_and(|record| record.digest != self.cluster.digest.1);
-        if (resources_differ || record_differs) && !self.cluster.leaves_resources_to_dc() {
+        // The first files are the DC's matter: they also say who the nodes are.
+        let is_first = self.cluster.record().is_some_and(|record| record.node_order.is_empty());
+        if (resources_differ || record_differs) && !is_first && !self.cluster.leaves_resources_to_dc() {
             let entry = self.cluster.own_configuration();
             if !self.agreement.submit(&mut self.cluster, vec![entry]) {
                 let text = "There is no quorum now: the new resources are applied when there is.".to_owned();

@@ -104,7 +104,7 @@ impl Nowhere {
         let calm = !site.excuse.is_any() && !forgot && self.clones.is_empty() && site.layout.moving.is_none();
         // Over a serial line alone a cluster needs as long as the line does.
         let networks = || (0..site.layout.links.len()).filter(|link| site.layout.interface(*link).is_some());
-        let pass = |from, to| networks().any(|link| site.reaches(from, to, link));
+        let pass = |from, to| networks().any(|link| site.carries(from, to, link));
         let well = |node: usize| {
             let machine = &site.machines[node];
             // A write that began on a disk that hung ends in its own time.

@@ -63,12 +63,26 @@ impl Checker for Shown {
                 self.started.insert((*node, op.spec.id.clone()), site.now);
                 self.died.remove(&(*node, op.spec.id.clone()));
             }
+            Seen::OpEnded { node, op, outcome } if op.action == OpAction::Monitor && **outcome != OpOutcome::Ok => {
+                self.restarts(site, *node, &op.spec.id);
+            }
             _ => {}
         }
     }
 }
 
 impl Shown {
+    /// What has failed while it ran is restarted, with what runs behind it in its group.
+    fn restarts(&mut self, site: &Site, node: usize, failed: &ResourceId) {
+        let machine = &site.machines[node];
+        let groups = site.layout.variants[machine.variant].iter();
+        let behind = groups.flat_map(|group| group.resources.iter().skip_while(|spec| spec.id != *failed));
+        for id in behind.map(|spec| &spec.id).filter(|id| machine.kernel.runs(id)) {
+            self.died.insert((node, id.clone()));
+            self.ran[node].insert(id.clone());
+        }
+    }
+
     fn start(&self, site: &Site, node: usize, spec: &ResourceSpec, blame: &mut Blame<'_>) {
         // Cut off, or beside one that it cannot read, it takes nothing over, and keeps, restarts and repairs what it has
         // (R-PAIR-1).

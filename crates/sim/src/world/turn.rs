@@ -9,6 +9,9 @@ use hearth_controller::{Controller, Input, Next, Output, overtakes};
 use hearth_types::OpAction;
 use hearth_wire::Message;
 
+/// Packets that the sockets of a frozen daemon hold.
+const BUFFERED: usize = 1000;
+
 impl World {
     /// Tells a daemon something; it waits while the daemon is frozen.
     pub fn feed(&mut self, node: usize, input: Input) {
@@ -17,7 +20,9 @@ impl World {
         let Some(controller) = machine.controller.as_mut() else { return };
         // A daemon that was thawed comes to what waited in its order; only its timer may be first.
         if !stands || (machine.drowsy && !matches!(input, Input::Deadline)) {
-            machine.backlog.push_back(input);
+            if machine.backlog.len() < BUFFERED || !matches!(input, Input::Packet { .. }) {
+                machine.backlog.push_back(input);
+            }
             return;
         }
         let now = machine.clock.local(self.site.now);

@@ -219,3 +219,48 @@ fn a_copy_of_one_of_two_voters_among_three_costs_the_majority() {
          run 1171746us",
     );
 }
+
+#[test]
+fn a_pair_whose_firewall_leaves_it_a_serial_line_takes_its_time() {
+    // R-WIRE-8
+    must_be_well(
+        4_600_026_085,
+        "deaf a on
+         start a
+         start b
+         run 5483842us",
+    );
+}
+
+#[test]
+fn the_sockets_of_a_frozen_daemon_hold_no_more_than_their_buffers() {
+    // R-MEM-5
+    must_be_well(
+        4_600_027_927,
+        "start a
+         start b
+         freeze a
+         run 40715140us",
+    );
+}
+
+#[test]
+fn what_has_failed_before_the_keys_differed_is_restarted() {
+    // R-MEM-6
+    must_be_well(
+        4_102_097_351,
+        "start a
+         start b
+         run 600763us
+         deaf b on
+         kill b
+         start b
+         run 946685us
+         trouble a 300
+         run 1132083us
+         wrong-key b on
+         kill b
+         start b
+         run 583587us",
+    );
+}

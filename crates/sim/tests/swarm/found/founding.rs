@@ -88,3 +88,16 @@ fn nothing_ever_runs_after_a_voter_lost_an_epoch_in_which_nothing_was_decided() 
          run 560914us",
     );
 }
+
+#[test]
+fn the_first_record_takes_a_list_by_which_nobody_founded() {
+    // R-JOIN-1
+    must_be_well(
+        4_102_159_816,
+        "start a
+         start b
+         run 11821us
+         stop a
+         list a a b c",
+    );
+}
