@@ -127,6 +127,9 @@ impl EpochState {
             self.idle.insert(from.clone(), join.incarnation);
         }
         let Some(record) = turn.cluster.ledger.record() else { return };
+        // A stop may never end, and nothing is decided while it has a vote.
+        let is_stuck = |(since, _): &(Timestamp, _)| turn.now.since(*since) >= SPLIT_TOLD_WITHIN;
+        let has_waited = join.overlap_ms.is_some() || self.still_runs.as_ref().is_some_and(is_stuck);
         let voter = record.voters.iter().find(|voter| voter.name == *from).map(|voter| voter.identity);
         let gave_up = join.given_up.contains(&record.epoch);
         match voter {
@@ -136,16 +139,20 @@ impl EpochState {
             Some(_) if turn.cluster.is_many() && turn.cluster.other_of_two().as_ref() != Some(from) => {
                 _ = self.joins.insert(from.clone(), join)
             }
-            Some(_) if join.may_run.is_empty() => {
+            Some(_) if !join.may_run.is_empty() && !has_waited => {
+                self.still_runs.get_or_insert((turn.now, join.may_run));
+            }
+            Some(_) => {
                 // It is the voter's machine without the voter's state, or with a daemon that had to give it up (R-WIRE-6):
                 // its word that it does not vote (section 5).
                 if self.resigned.is_none() {
-                    let text = format!("{from} started without the cluster state and runs nothing.");
+                    let runs = if join.may_run.is_empty() { "runs nothing" } else { "has not stopped everything" };
+                    let text = format!("{from} started without the cluster state and {runs}.");
                     turn.fx.events.record_cause(turn.now, Severity::Warning, "resigned", from, text);
                 }
                 self.resigned = Some(record.epoch.clone());
+                self.still_runs.get_or_insert((turn.now, Vec::new())).1 = join.may_run;
             }
-            Some(_) => {}
             None => {
                 if let Some(ms) = join.overlap_ms.filter(|_| !self.joins.contains_key(from)) {
                     let text =

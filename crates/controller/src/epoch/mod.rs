@@ -88,6 +88,9 @@ pub(crate) struct EpochState {
     pub peer_asked_since: Option<Timestamp>,
     peer_answered: BTreeMap<NodeName, Timestamp>,
     pub resigned: Option<EpochName>,
+    /// Since when the other one of two voters has said that it has no part in this epoch, and what may still run there.
+    #[serde(default)]
+    still_runs: Option<(Timestamp, Vec<ResourceId>)>,
     /// What this node waits for before it goes on.
     #[serde(default)]
     pub waiting: Option<Waiting>,
@@ -153,6 +156,7 @@ impl EpochState {
         self.idle.remove(node);
         self.joins.remove(node);
         self.resigned = None;
+        self.still_runs = None;
         self.rival = None;
     }
 

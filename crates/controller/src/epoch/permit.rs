@@ -184,6 +184,13 @@ impl EpochState {
         } else {
             entries.push(forced);
         }
+        let still_runs = self.still_runs.take().filter(|(_, it)| permit == PermitKind::Resigned && !it.is_empty());
+        if let Some((_, running)) = still_runs {
+            let reason = "it has no cluster state, and has not stopped everything".to_owned();
+            let claimed = turn.cluster.members.peer(peer).and_then(|it| it.last_heartbeat.as_ref());
+            let identity = claimed.map(|claimed| claimed.identity);
+            entries.push(Entry::Unclean { node: peer.clone(), reason, running, identity });
+        }
         if let Some(how) = turn.fencing.fencing_confirmation(turn.cluster, peer).filter(|_| said == PermitKind::Fenced)
         {
             let known = turn.cluster.ledger.record().and_then(|record| record.nodes.get(peer));

@@ -117,10 +117,7 @@ impl Nowhere {
             // What a daemon that was told to stop still has is to be down, however long that takes.
             let has = || group.resources.iter().any(|spec| machine.kernel.runs(&spec.id));
             let stays = !self.leaves(site, node) || !has();
-            // A voter that gave its epoch up counts as gone only when everything has stopped there (section 5, `resigned`).
-            let is_out = machine.stated.as_ref().is_some_and(|it| it.epoch.is_none());
-            let is_stuck = is_out && machine.kernel.running.keys().any(|id| self.failed.contains(id));
-            stays && !is_stuck && machine.awake() && machine.switching == 0 && disk && agents && files && together
+            stays && machine.awake() && machine.switching == 0 && disk && agents && files && together
         };
         calm && !is_in_maintenance(site, group)
             && group.resources.iter().all(|spec| known(&spec.id))

@@ -178,31 +178,6 @@ fn the_copy_of_a_heartbeat_that_a_line_brings_later_ends_no_silence() {
 }
 
 #[test]
-fn nothing_is_served_while_a_voter_that_gave_up_its_epoch_cannot_stop() {
-    // R-LEDGER-6
-    must_be_well(
-        4_000_231_106,
-        "start b
-         start a
-         run 78125us
-         power-off a
-         disk b full
-         run 717470us
-         start a
-         run 1841us
-         power-off b
-         run 638837us
-         agent a web hangs at stop
-         pull a 0
-         run 1517450us
-         start b
-         kill a
-         start a
-         run 144007us",
-    );
-}
-
-#[test]
 fn a_copy_of_one_of_two_voters_among_three_costs_the_majority() {
     // R-LEDGER-3
     must_be_well(

@@ -128,3 +128,62 @@ fn a_daemon_that_is_killed_right_after_its_first_pet_leaves_no_note_of_the_watch
          run 4296990us",
     );
 }
+
+#[test]
+fn nothing_is_served_while_a_voter_that_gave_up_its_epoch_cannot_stop() {
+    // R-LEDGER-6
+    must_be_well(
+        4_000_231_106,
+        "start b
+         start a
+         run 78125us
+         power-off a
+         disk b full
+         run 717470us
+         start a
+         run 1841us
+         power-off b
+         run 638837us
+         agent a web hangs at stop
+         pull a 0
+         run 1517450us
+         start b
+         kill a
+         start a
+         run 144007us",
+    );
+}
+
+#[test]
+fn an_owner_loses_its_addresses_while_a_voter_without_an_epoch_cannot_stop() {
+    // R-LEDGER-6
+    must_be_well(
+        5_000_003_951,
+        "start a
+         start b
+         run 312500us
+         power-off a
+         run 194135us
+         trouble a 300
+         disk b full
+         run 320388us
+         start a
+         run 50659us",
+    );
+}
+
+#[test]
+fn what_a_voter_without_state_cannot_stop_is_started_beside_it() {
+    // R-TAKE-1
+    must_rest_on(
+        Mutant::MisnamesWhatRuns,
+        5_000_003_951,
+        "start a
+         start b
+         run 1000000us
+         agent b web fails to stop
+         lose-state b
+         start b
+         run 6000000us",
+    );
+}
