@@ -82,10 +82,6 @@ impl AddressAgent {
         let within = |span: Duration| {
             queue.ends.partition_point(|(end, _)| end.is_none_or(|end| end.saturating_duration_since(now) <= span))
         };
-        if queue.ends.front().is_none_or(|(end, _)| end.is_some_and(|end| end.saturating_duration_since(now) > enough))
-        {
-            return Vec::new();
-        }
         let due = within(enough).min(within(enough / 2) + RENEWED_AT_ONCE);
         let mut troubles = Vec::new();
         for (before, ip) in queue.ends.drain(..due).collect::<Vec<_>>() {
