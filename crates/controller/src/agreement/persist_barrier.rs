@@ -12,7 +12,7 @@ const LOST: &str = "the state of this node cannot be written to its disk, so not
 const TOO_LATE: &str = "the disk has held the order back until it was not right any more";
 const UNKNOWN: &str = "the state of this node cannot be written to its disk, so it does not know whether that was done";
 
-/// Outputs among which an earlier copy of a segment is looked for.
+/// Once so many outputs wait for one write, an earlier copy of a segment is looked for among the last so many.
 const LOOKED_BACK: usize = 64;
 
 /// What follows when a persist has ended.
@@ -51,7 +51,8 @@ impl PersistBarrier {
     pub fn offer(&mut self, output: Output) -> Option<Output> {
         match self.batches.back_mut() {
             Some((_, batch)) if !overtakes(&output) => {
-                match batch.iter_mut().rev().take(LOOKED_BACK).find(|held| repeats(&output, held)) {
+                let newest = batch.len().checked_sub(LOOKED_BACK).map(|from| &mut batch[from..]);
+                match newest.into_iter().flatten().find(|held| repeats(&output, held)) {
                     Some(held) => *held = output,
                     None => batch.push(output),
                 }
