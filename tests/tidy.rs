@@ -72,7 +72,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 /// The parts of the controller, in the order of docs/architecture.md: each uses only those before it. `cluster.rs` is what
 /// `peers` know.
 const PARTS: &[&[&str]] = &[
-    &["effects"],
+    &["effects", "later"],
     &["cluster", "peers"],
     &["alerts"],
     &["agreement"],

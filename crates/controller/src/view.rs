@@ -27,3 +27,31 @@ pub(crate) struct View<'a> {
     pub rewriting: &'a Rewriting,
     pub fx: &'a Effects,
 }
+
+impl View<'_> {
+    /// Copies every part, to be read on another thread.
+    pub(crate) fn copied_for<T, F: FnOnce(View<'_>) -> T + Send>(
+        &self,
+        read: F,
+    ) -> impl FnOnce() -> T + Send + use<T, F> {
+        let (cluster, agreement, requests) = (self.cluster.clone(), self.agreement.clone(), self.requests.clone());
+        let (resources, lease, fencing) = (self.resources.clone(), self.lease.clone(), self.fencing.clone());
+        let (epoch, dc, node_changes) = (self.epoch.clone(), self.dc.clone(), self.node_changes.clone());
+        let (rewriting, fx) = (self.rewriting.clone(), self.fx.clone());
+        move || {
+            read(View {
+                cluster: &cluster,
+                agreement: &agreement,
+                requests: &requests,
+                resources: &resources,
+                lease: &lease,
+                fencing: &fencing,
+                epoch: &epoch,
+                dc: &dc,
+                node_changes: &node_changes,
+                rewriting: &rewriting,
+                fx: &fx,
+            })
+        }
+    }
+}

@@ -104,10 +104,7 @@ impl World {
             Output::VolatileLease { until } => machine.lease = Some(until),
             Output::Reply { token, reply, more } => self.answered(node, token, *reply, more),
             Output::ReplyLater { token, reply, more } => self.answered(node, token, reply.get().clone(), more),
-            Output::Plan { number, .. } => {
-                let (span, run) = (machine.rng.span(us(100), ms(20)), machine.run);
-                self.push(span, What::Planned { node, run, number });
-            }
+            Output::Plan { number, .. } => self.plan(node, number),
             Output::Event(event) => self.take_event(node, event),
             Output::Halt { .. } => {
                 machine.halted = true;
@@ -159,6 +156,12 @@ impl World {
         let machine = &mut self.site.machines[node];
         let late = machine.rng.span(Duration::ZERO, EXPIRY_LATE_MAX);
         machine.clock.real(machine.clock.local(now) + lifetime + late)
+    }
+
+    fn plan(&mut self, node: usize, number: u64) {
+        let machine = &mut self.site.machines[node];
+        let (span, run) = (machine.rng.span(us(100), ms(20)), machine.run);
+        self.push(span, What::Planned { node, run, number });
     }
 
     fn ask_on(&mut self, node: usize) {

@@ -2,7 +2,6 @@
 
 mod agreeing;
 mod hearing;
-mod looks;
 mod people;
 mod running;
 

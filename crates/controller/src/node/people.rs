@@ -17,9 +17,9 @@ impl Node {
     /// Somebody asks or orders something.
     pub(super) fn take_request(&mut self, now: Timestamp, token: u64, request: Request, by: String) {
         match request {
-            Request::Status => self.tell_status(now, &[token], false),
+            Request::Status => self.fx.out.extend(self.view().tell_status(now, &[token], false)),
             Request::Watch => {
-                self.tell_status(now, &[token], true);
+                self.fx.out.extend(self.view().tell_status(now, &[token], true));
                 self.requests.watch(token);
             }
             Request::Standby { which, wait } => self.order_handover(now, token, (which, false, wait), &by),
@@ -39,7 +39,7 @@ impl Node {
                     self.requests.follow(token, subject, self.fx.events.newest());
                 }
             }
-            Request::Why { resource } => self.tell_why(token, resource),
+            Request::Why { resource } => self.fx.out.extend(self.view().tell_why(token, resource)),
             Request::Attribute { of, name, value, delay_ms } => {
                 let delay = Duration::from_millis(delay_ms);
                 self.resources.attributes.take_attribute(
@@ -213,7 +213,7 @@ impl Node {
         }
         self.requests.answer(&mut self.cluster, &mut self.agreement, &mut self.fx, now);
         let watchers = self.requests.tell_followers(&mut self.fx, now);
-        self.tell_status(now, &watchers, true);
+        self.fx.out.extend(self.view().tell_status(now, &watchers, true));
     }
 
     /// The files were read again and are good: what is decided about goes to the record, the rest is taken at once.

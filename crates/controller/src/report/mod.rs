@@ -1,5 +1,6 @@
 //! The state for people: what `hearth status` shows and `hearth why` explains.
 
+mod answers;
 mod groups;
 mod nodes;
 mod summary;
