@@ -210,6 +210,25 @@ fn started_without_the_right_to() {
     assert_eq!(world.ops[0].not_after, Some(soon), "the agent looks again");
 }
 
+/// R-MEM-6
+#[test]
+fn started_beside_a_node_that_may_run_it_or_left_down_though_it_ran_here() {
+    let mut world = World::ready(&["db", "web"]);
+    world.assign("db");
+    world.run();
+    world.rights(Rights { only_again: true, ..ALL });
+    world.assign("web");
+    assert_eq!(world.under_way(), Vec::<String>::new());
+    assert!(world.waits("web").is_some_and(|why| why.contains("may run it")));
+    let mut changed = model(&["db", "web"]);
+    changed.groups[0].resources[0].args = vec!["-x".into()];
+    world.configure_as(changed);
+    world.run();
+    assert_eq!(world.history, ["probe db", "probe web", "start db", "stop db", "start db"]);
+    world.rights(ALL);
+    assert_eq!(world.under_way(), ["start web"]);
+}
+
 #[test]
 fn agent_that_came_too_late_counts_as_a_failed_start() {
     let mut world = World::ready(&["web"]);

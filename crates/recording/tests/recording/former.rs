@@ -41,9 +41,10 @@ const ELSEWHERE: [(&str, &str, &str); 2] =
     [("alone", "peer_addresses", "cluster"), ("keeping", "announce_burst", "fx")];
 
 /// What 0.1.0 did not have.
-const NEW: [&str; 6] = [
+const NEW: [&str; 7] = [
     "cluster counted_before",
     "cluster heard_from",
+    "dc placements",
     "resources attributes",
     "resources notices",
     "resources watched_said",
