@@ -18,12 +18,16 @@ impl EpochState {
     }
 
     /// A machine that comes back to one that goes on alone says first what still runs there: its daemon may be new and its
-    /// state lost, and its scripts are not. Until the record knows that run, nothing is started beside it.
+    /// state lost, and its scripts are not. Until the record knows that run, nothing is started beside it. So does the
+    /// other one of two voters: it may have gone on alone before it forgot.
     pub(crate) fn awaits_word(&self, cluster: &Cluster, now: Timestamp) -> bool {
-        let Some(record) = cluster.ledger.record().filter(|_| cluster.ledger.is_sole()) else { return false };
+        let Some(record) = cluster.ledger.record().filter(|record| !record.has_leases()) else { return false };
         cluster.members.peers().any(|(name, peer)| {
+            let votes = || record.voters.iter().any(|voter| voter.name == *name);
             let outside = peer.last_heartbeat.as_ref().is_some_and(|claimed| {
-                claimed.epoch.as_ref() != Some(&record.epoch) && claimed.status != hearth_wire::NodeStatus::Leaving
+                claimed.epoch.as_ref() != Some(&record.epoch)
+                    && claimed.status != hearth_wire::NodeStatus::Leaving
+                    && (cluster.ledger.is_sole() || (claimed.epoch.is_none() && votes()))
             });
             let known =
                 record.is_admitted(name) && record.nodes.get(name).map(|node| node.incarnation) == peer.incarnation;

@@ -187,3 +187,21 @@ fn what_a_voter_without_state_cannot_stop_is_started_beside_it() {
          run 6000000us",
     );
 }
+
+#[test]
+fn an_old_record_mounts_what_a_peer_that_went_on_and_forgot_it_has_not_unmounted_yet() {
+    // R-LEASE-5
+    must_rest_on(
+        Mutant::ProbeDenies,
+        5_100_011_175,
+        "power-cycle b
+         start a
+         path b hangs
+         run 1641354us
+         split b
+         run 1355261us
+         path b works
+         run 7058964us
+         lose-state a",
+    );
+}
