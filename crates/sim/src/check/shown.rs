@@ -90,6 +90,10 @@ impl Shown {
             .kept
             .get(&node)
             .is_some_and(|(boot, had)| *boot == site.machines[node].boots && had.contains(&spec.id));
+        // To put back an address that answers here all the time, because a look at it failed, takes nothing.
+        if spec.address().is_some() && site.machines[node].answers_until(&spec.id) > site.now {
+            return;
+        }
         let ran = self.ran.get(node).is_some_and(|ran| ran.contains(&spec.id));
         for other in site.nodes().filter(|other| *other != node) {
             let machine = &site.machines[other];

@@ -239,3 +239,19 @@ fn what_has_failed_before_the_keys_differed_is_restarted() {
          run 583587us",
     );
 }
+
+#[test]
+fn an_address_that_answers_in_a_split_is_put_back_after_a_look_that_failed() {
+    // R-TAKE-7
+    must_be_well(
+        5_300_025_292,
+        "start b
+         trouble b 300
+         split b
+         start a
+         run 1520191us
+         heal
+         deaf b on
+         run 2266210us",
+    );
+}
