@@ -2,6 +2,7 @@
 
 use crate::space::{pair, until};
 use hearth_agents::net::Cut;
+use std::cell::Cell;
 use std::net::UdpSocket;
 use std::time::Duration;
 
@@ -17,7 +18,16 @@ fn nothing_passes_until_the_holder_dies_or_the_time_is_over() {
     for socket in [&here, &there] {
         socket.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
     }
-    let passes = |from: &UdpSocket, to: &UdpSocket| from.send(b"x").is_ok() && to.recv(&mut [0; 8]).is_ok();
+    // Each has a number: one that came too late for its own try must not pass for a later one.
+    let sent = Cell::new(0_u64);
+    let passes = |from: &UdpSocket, to: &UdpSocket| {
+        let number = sent.replace(sent.get() + 1).to_be_bytes();
+        let next = || {
+            let mut came = [0; 8];
+            to.recv(&mut came).ok().map(|_| came)
+        };
+        from.send(&number).is_ok() && std::iter::from_fn(next).any(|came| came == number)
+    };
     let ways = || [passes(&here, &there), passes(&there, &here)];
     until("the wire carries", || ways() == [true; 2]);
 
