@@ -13,7 +13,7 @@ use hearth_types::{Incarnation, LinkId, MessageNumber, Timestamp};
 use hearth_wire::{KeyRing, Message, Method, RefusalKind};
 use std::sync::Arc;
 
-/// Most machines that a seed draws.
+/// Up to so many machines, each gets the segments that are for others, too.
 const FEW: usize = 10;
 /// Bytes that an unsealed packet counts for on a line: a heartbeat of a pair, sealed, has about so many.
 const TYPICAL_BYTES: usize = 220;

@@ -18,8 +18,8 @@ impl EpochState {
     }
 
     /// A machine that comes back to one that goes on alone says first what still runs there: its daemon may be new and its
-    /// state lost, and its scripts are not. Until the record knows that run, nothing is started beside it. So does the
-    /// other one of two voters: it may have gone on alone before it forgot.
+    /// state lost, and its scripts are not. Until the record knows that run, nothing is started beside it. The same holds for
+    /// the other one of two voters: it may have gone on alone before it forgot.
     pub(crate) fn awaits_word(&self, cluster: &Cluster, now: Timestamp) -> bool {
         let Some(record) = cluster.ledger.record().filter(|record| !record.has_leases()) else { return false };
         cluster.members.peers().any(|(name, peer)| {

@@ -26,7 +26,7 @@ pub(crate) struct Watchdog {
     pub device: Option<WatchdogDevice>,
     /// A pet was ordered in this boot, which arms it.
     ordered: bool,
-    /// The write behind which the note that says so waits. So does the first pet: the next daemon pets only what it knows of.
+    /// The first pet waits for this write, as the note for the next daemon does: that one pets only what it knows of.
     #[serde(default)]
     noted_by: u64,
     /// What its driver says.

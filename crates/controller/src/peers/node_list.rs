@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// Strangers that are remembered at once: whoever holds the key could make up any number of names.
 const STRANGERS_MAX: usize = 8;
-/// Name of the note that keeps the digest of an own ha.cf from which that of the peer differed.
+/// Name of the note that says the peer's ha.cf differed from ours. It holds the digest that ours had then.
 const OTHER_FILES: &str = "other-files";
 
 /// Who is heard and not named here, and who hears us and does not name us. Nothing follows from either but that people are

@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Until then somebody serves: a daemon that has just been started waits for initdead (1.5 s), a machine that is gone counts
 /// as lost after deadtime, and scripts before the address take some 100 ms each.
 const SERVED_WITHIN: Duration = ms(4000);
-/// Groups are placed 32 at a time, each time behind two writes: so much longer the last of hundreds waits for each such turn.
+/// Groups are placed in turns: how many in one, and how long it may take.
 const TURN: (usize, Duration) = (32, ms(500));
 /// Between two looks.
 const EVERY: Duration = ms(100);
