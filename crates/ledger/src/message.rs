@@ -5,6 +5,7 @@ use crate::storage::Item;
 use hearth_cib::{Entry, Record};
 use hearth_types::{EpochName, Incarnation, Index, NodeIdentity, NodeName, PermitKind, ResourceId};
 use omnipaxos::messages::Message;
+use omnipaxos::messages::sequence_paxos::PaxosMsg;
 use serde::{Deserialize, Serialize};
 
 /// One message.
@@ -70,6 +71,21 @@ impl LedgerMessage {
     /// Whether it is only what voters ask and answer each other at every election tick: of most of them nothing follows.
     pub fn is_ballot(&self) -> bool {
         matches!(self, LedgerMessage::Paxos { message: Message::BLE(_), .. })
+    }
+
+    /// Whether it is said again until it has an effect. Copies would pile up before a node whose disk hangs, and most of these
+    /// are answered with a part of the log.
+    pub fn is_repeated(&self) -> bool {
+        match self {
+            LedgerMessage::Paxos { message: Message::SequencePaxos(it), .. } => {
+                matches!(it.msg, PaxosMsg::PrepareReq(_) | PaxosMsg::Prepare(_) | PaxosMsg::Promise(_))
+            }
+            LedgerMessage::Join(_)
+            | LedgerMessage::Rival { .. }
+            | LedgerMessage::Offer { .. }
+            | LedgerMessage::Ask { .. } => true,
+            _ => false,
+        }
     }
 }
 

@@ -175,6 +175,11 @@ impl Channel {
         self.pace = thousand_bytes;
     }
 
+    /// Whether the peer has left several repetitions in a row unanswered: half a second on a network.
+    pub fn is_stalled(&self) -> bool {
+        self.backoff >= 5
+    }
+
     /// Whether that message was taken and is not known to have arrived.
     pub fn holds(&self, message: &[u8]) -> bool {
         let pieces = self.under_way.iter().map(|fragment| (&fragment.bytes, fragment.last));

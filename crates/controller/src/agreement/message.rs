@@ -92,7 +92,8 @@ impl PeerMessage {
         is_shallow(bytes).then(|| minicbor_serde::from_slice(bytes).ok()).flatten()
     }
 
-    /// Whether its origin says it again until it has an effect: a copy behind one that has not arrived yet says nothing.
+    /// Whether its origin says it again until it has an effect: a copy behind one that has not arrived yet says nothing,
+    /// and none need wait in a channel that does not move.
     pub(crate) fn is_repeated(&self) -> bool {
         match self {
             PeerMessage::Propose(_)
@@ -104,9 +105,7 @@ impl PeerMessage {
             | PeerMessage::NoticeHeard { .. } => true,
             PeerMessage::Private(_) => false,
             PeerMessage::Relay { message, .. } => message.is_repeated(),
-            PeerMessage::Ledger(message) => {
-                matches!(**message, LedgerMessage::Join(_) | LedgerMessage::Rival { .. } | LedgerMessage::Offer { .. })
-            }
+            PeerMessage::Ledger(message) => message.is_repeated(),
         }
     }
 

@@ -262,3 +262,20 @@ fn a_machine_that_a_slow_switch_restarts_is_tried_again() {
          run 4912792us",
     );
 }
+
+#[test]
+fn questions_pile_up_before_a_voter_whose_disk_hangs_and_each_is_answered_with_the_log() {
+    // R-LEDGER-2
+    must_be_well(
+        6_000_069_764,
+        "start a
+         start b
+         start c
+         run 970896us
+         freeze a
+         run 656695us
+         power-off c
+         disk b hangs
+         run 18018572us",
+    );
+}
