@@ -119,8 +119,10 @@ impl View<'_> {
         for (name, peer) in self.cluster.members.peers().filter(|(_, peer)| peer.is_alive()) {
             let Some(claimed) = &peer.last_heartbeat else { continue };
             if claimed.digest.0 != self.cluster.digest.0 {
+                let is_new = self.cluster.record().is_some_and(|record| record.node_order.is_empty());
+                let so = if is_new { ", so this new cluster starts nothing" } else { "" };
                 notes.push(format!(
-                    "ha.cf on {name} differs from ha.cf here: make them the same, then `hearth reload` on both."
+                    "ha.cf on {name} differs from ha.cf here{so}: make them the same, then `hearth reload` on both."
                 ));
             }
             if claimed.digest.1 != self.cluster.digest.1 {
