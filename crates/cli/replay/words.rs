@@ -39,6 +39,9 @@ pub(crate) fn input(input: &Input) -> String {
         Input::WireTrouble { resource, trouble } => format!("the wire cannot be asked for {resource}: {trouble}"),
         Input::PeerAnswered { node, .. } => format!("an address of {node} answered"),
         Input::Planned { number } => format!("placement {number} is made"),
+        Input::Repeated { of, number, .. } => {
+            format!("heartbeat {} went out {} more times: a decision took long", of.0, number.0.saturating_sub(of.0))
+        }
         Input::Rhythm { .. } => "a peer beats now".to_owned(),
         Input::Listening(true) => "a medium is open".to_owned(),
         Input::Listening(false) => "no medium is open".to_owned(),

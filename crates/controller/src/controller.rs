@@ -43,6 +43,12 @@ impl Controller {
         std::mem::swap(&mut self.node.fx.out, out);
     }
 
+    /// Whether that input would be taken within a few tenths of a millisecond, whatever the number of resources.
+    pub fn is_slight(&self, now: Timestamp, input: &Input) -> bool {
+        let node = &self.node;
+        node.idle.lasts(now) && node.cluster.is_slight(now, input, node.due.1)
+    }
+
     /// Why these files, good in themselves, would harm what runs if [`Input::Reconfigured`] came with them now: one line
     /// each for people, with the way out. Empty: they may come. Changes nothing.
     pub fn objections(&self, now: Timestamp, config: &Config) -> Vec<String> {

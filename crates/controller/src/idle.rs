@@ -5,10 +5,17 @@
 
 use crate::cluster::Cluster;
 use crate::fencing::failed_stop::is_led_by_unstopped;
+use crate::peers::heartbeat::says_the_same;
 use crate::view::View;
+use crate::{Input, TimerKind};
 use hearth_cib::{MemberState, Record, VOTERS_MAX};
 use hearth_types::{NodeName, Timestamp};
-use hearth_wire::Heartbeat;
+use hearth_wire::{Heartbeat, Message};
+
+/// So many groups are planned within a few tenths of a millisecond.
+const FEW_GROUPS: usize = 8;
+/// Bytes of a packet that holds no more than voters say to each other at rest.
+const BALLOT_MAX: u32 = 400;
 
 /// Whether this node rests.
 #[derive(Clone, Debug, Default)]
@@ -46,6 +53,24 @@ impl Idle {
 }
 
 impl Cluster {
+    /// Whether a node that rests has little to do with that input; `due`: what time brings next.
+    pub(crate) fn is_slight(&self, now: Timestamp, input: &Input, due: TimerKind) -> bool {
+        let has_stood_still = now.since(self.next_keepalive_at) > self.config.cluster.timing.keepalive / 2;
+        let is_small = || self.record().is_some_and(|record| record.model.groups.len() <= FEW_GROUPS);
+        match input {
+            _ if has_stood_still => false,
+            Input::Packet { message: Message::Heartbeat(heartbeat), .. } => {
+                let before = self.members.peer(&heartbeat.from).and_then(|peer| peer.last_heartbeat.as_ref());
+                heartbeat.from == self.local || before.is_some_and(|before| says_the_same(before, heartbeat))
+            }
+            Input::Deadline | Input::Rhythm { .. } => due == TimerKind::Keepalive || is_small(),
+            // What else comes with every beat. It may bring news, and then all groups are looked at.
+            Input::Packet { size, .. } => *size <= BALLOT_MAX && is_small(),
+            Input::PingAnswered { .. } | Input::SlotSeen(_) | Input::TiebreakerSeen(_) => is_small(),
+            _ => false,
+        }
+    }
+
     /// Every machine of the record is here in the run that was admitted, votes if it may, and judges nobody gone.
     fn is_whole(&self, record: &Record) -> bool {
         let votes = record.voters.len() == record.node_order.len().min(VOTERS_MAX);

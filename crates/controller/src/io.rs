@@ -8,7 +8,9 @@ use hearth_control::{Reply, Request};
 use hearth_executor::AddressChange;
 use hearth_ledger::Draft;
 use hearth_scheduler::Wished;
-use hearth_types::{AlertId, FenceId, FenceTask, LinkId, NodeName, OpId, OpRequest, OpResult, ResourceId, Timestamp};
+use hearth_types::{
+    AlertId, FenceId, FenceTask, LinkId, MessageNumber, NodeName, OpId, OpRequest, OpResult, ResourceId, Timestamp,
+};
 use hearth_wire::{Message, RefusalKind};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -229,6 +231,15 @@ pub enum Input {
     Planned {
         /// Its number.
         number: u64,
+    },
+    /// A heartbeat went out again under other numbers, as [`crate::Repeater`] says (R-MEM-10).
+    Repeated {
+        /// Its own number.
+        of: MessageNumber,
+        /// That of its last repetition.
+        number: MessageNumber,
+        /// The sequence number of that.
+        sequence: u64,
     },
 }
 

@@ -152,6 +152,20 @@ impl Members {
         self.sequence
     }
 
+    /// The driver has used the numbers up to these. They count as made with the newest heartbeat: none of them left before it
+    /// was (R-MEM-10).
+    pub fn skip_to(&mut self, number: MessageNumber, sequence: u64) {
+        let made_at = self.sent.back().map_or(self.started_at, |(_, at)| *at);
+        if number.0.saturating_sub(self.number.0) > SENT_MAX as u64 {
+            self.sent.clear();
+            self.number = MessageNumber(number.0 - SENT_MAX as u64);
+        }
+        while self.number < number {
+            self.next_message(made_at);
+        }
+        self.sequence = self.sequence.max(sequence);
+    }
+
     /// When the message of that number was made; none if it is too old.
     pub fn sent_at(&self, number: MessageNumber) -> Option<Timestamp> {
         let (oldest, _) = self.sent.front()?;

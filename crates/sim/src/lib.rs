@@ -37,6 +37,7 @@ mod mutant;
 pub mod network;
 pub mod pace;
 mod perform;
+mod ponder;
 mod post;
 mod power;
 mod queue;

@@ -113,6 +113,12 @@ pub enum Mutant {
     CountsMembers,
     /// What has come by a migration that failed stays: a machine stops only what it has started.
     KeepsArrivals,
+    /// A daemon is not told under which numbers its heartbeat was repeated, and uses them again.
+    RepeatsUntold,
+    /// A voter that has lost its state says that it is who it was.
+    HidesForgetting,
+    /// The note for the next daemon says nothing of the watchdog.
+    ForgetsArmed,
     /// Files are read as if a witness were a node like others.
     WitnessRuns,
 }

@@ -216,6 +216,9 @@ impl Node {
             }
             Input::Planned { number } => self.dc.take_planned(number),
             Input::Deadline => {}
+            Input::Repeated { of, number, sequence } => {
+                self.cluster.take_repeated(&mut self.fx, of, (number, sequence))
+            }
             Input::Rhythm { at } => self.cluster.next_keepalive_at = self.cluster.next_keepalive_at.min(at),
             Input::Shutdown { by } => self.cluster.begin_shutdown(&mut self.fx, now, by, None),
         }

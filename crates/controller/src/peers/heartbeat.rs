@@ -5,7 +5,7 @@ use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::peers::wire_version::RefusedPackets;
 use hearth_config::Medium;
-use hearth_types::{LinkId, NodeName, Timestamp};
+use hearth_types::{LinkId, MessageNumber, NodeName, Timestamp};
 use hearth_wire::{Heartbeat, NodeStatus};
 
 impl Cluster {
@@ -80,6 +80,16 @@ impl Cluster {
                 }
             }
         }
+    }
+
+    /// The numbers up to `newest` are spent, on what heartbeat `of` said (R-MEM-10).
+    pub(crate) fn take_repeated(&mut self, fx: &mut Effects, of: MessageNumber, newest: (MessageNumber, u64)) {
+        self.members.skip_to(newest.0, newest.1);
+        if self.rollback.named_at > of {
+            // They bear the identity of before.
+            self.rollback.named_at = self.rollback.named_at.max(newest.0);
+        }
+        fx.beat_now = true;
     }
 
     pub(crate) fn status_word(&self) -> NodeStatus {

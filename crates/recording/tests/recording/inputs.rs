@@ -4,13 +4,14 @@ use hearth_control::Request;
 use hearth_controller::{AddressChange, Carrier, Input, SlotSeen, TiebreakerSeen};
 use hearth_recording::{Begin, Check, Head, Item, Reader, Writer};
 use hearth_types::{
-    AlertId, ClaimHolder, FenceId, Incarnation, LinkId, NodeName, OpId, OpOutcome, OpResult, ResourceId, Timestamp,
+    AlertId, ClaimHolder, FenceId, Incarnation, LinkId, MessageNumber, NodeName, OpId, OpOutcome, OpResult, ResourceId,
+    Timestamp,
 };
 use hearth_wire::{Message, RefusalKind, Segment};
 use proptest::prelude::*;
 use std::time::Duration;
 
-const KINDS: usize = 34;
+const KINDS: usize = 35;
 
 /// The place of each kind in [`kinds`]; a new one has to be added to both.
 fn place(input: &Input) -> usize {
@@ -50,6 +51,7 @@ fn place(input: &Input) -> usize {
         Input::WireRound { .. } => 32,
         Input::Rhythm { .. } => 33,
         Input::Planned { .. } => 34,
+        Input::Repeated { .. } => 35,
     }
 }
 
@@ -151,6 +153,7 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
         Input::WireRound { resources: vec![text.into(); number as usize % 3] },
         Input::Rhythm { at: Timestamp(number) },
         Input::Planned { number },
+        Input::Repeated { of: MessageNumber(number / 2), number: MessageNumber(number), sequence: number },
     ]
 }
 

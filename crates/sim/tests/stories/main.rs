@@ -26,6 +26,7 @@ mod notices;
 mod pace;
 mod pairs;
 mod pills;
+mod pondering;
 mod prevents;
 mod promoted;
 mod quorum;
