@@ -100,6 +100,9 @@ impl World {
                 machine.probes = names.iter().filter_map(|name| self.site.layout.node(name.as_str())).collect();
                 self.ask_on(node);
             }
+            Output::Volatile { text } if self.site.mutant == Some(Mutant::ForgetsArmed) => {
+                machine.volatile = Some(text.replace("\"watchdog\":", "\"_\":").replace("\"armed\":", "\"__\":"));
+            }
             Output::Volatile { text } => machine.volatile = Some(text.to_string()),
             Output::VolatileLease { until } => machine.lease = Some(until),
             Output::Reply { token, reply, more } => self.answered(node, token, *reply, more),

@@ -116,6 +116,14 @@ impl World {
                 let addresses = self.site.layout.resources().into_iter().filter(|spec| spec.address().is_some());
                 Arc::make_mut(heartbeat).gated = addresses.map(|spec| spec.id).collect();
             }
+            Message::Heartbeat(heartbeat) if self.site.mutant == Some(Mutant::HidesForgetting) => {
+                let records = self.site.machines.iter().filter_map(|machine| machine.controller.as_ref()?.record());
+                let mut voters = records.flat_map(|record| &record.voters);
+                if let Some(voter) = voters.find(|voter| voter.name == heartbeat.from) {
+                    let heartbeat = Arc::make_mut(heartbeat);
+                    (heartbeat.identity, heartbeat.mark) = (voter.identity, None);
+                }
+            }
             Message::Heartbeat(heartbeat) if mutant.is_some() => {
                 let heartbeat = Arc::make_mut(heartbeat);
                 heartbeat.mark = heartbeat.mark.filter(|_| mutant == Some(Mutant::MarksTooEarly));

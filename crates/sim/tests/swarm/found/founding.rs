@@ -1,6 +1,6 @@
 //! Around a first epoch: files that differ, and state that is lost at once (R-JOIN-1, R-JOIN-2).
 
-use super::{must_be_well, must_rest_on};
+use super::{must_be_well, must_rest_on, must_suffer_from};
 use hearth_sim::Mutant;
 
 #[test]
@@ -79,7 +79,8 @@ fn a_restart_forgets_that_the_peer_had_other_files() {
 #[test]
 fn nothing_ever_runs_after_a_voter_lost_an_epoch_in_which_nothing_was_decided() {
     // R-JOIN-1
-    must_be_well(
+    must_suffer_from(
+        (Mutant::HidesForgetting, &["liveness"]),
         4_100_053_728,
         "start b
          start a

@@ -33,8 +33,13 @@ fn must_be_well(seed: u64, story: &str) {
 
 /// It is well, and with the mutant something runs twice.
 fn must_rest_on(mutant: Mutant, seed: u64, story: &str) {
+    must_suffer_from((mutant, &["one owner", "shown"]), seed, story);
+}
+
+/// It is well, and with the mutant one of those checkers complains.
+fn must_suffer_from((mutant, checkers): (Mutant, &[&str]), seed: u64, story: &str) {
     must_be_well(seed, story);
     let complaints = judge(&told(seed, story), Some(mutant)).complaints;
-    let is_seen = complaints.iter().any(|it| ["one owner", "shown"].contains(&it.checker));
+    let is_seen = complaints.iter().any(|it| checkers.contains(&it.checker));
     assert!(is_seen, "{mutant:?} is not seen: {complaints:?}");
 }

@@ -1,6 +1,6 @@
 //! A daemon or a machine comes back to one that went on without it.
 
-use super::{must_be_well, must_rest_on};
+use super::{must_be_well, must_rest_on, must_suffer_from};
 use hearth_sim::Mutant;
 
 #[test]
@@ -203,5 +203,23 @@ fn an_old_record_mounts_what_a_peer_that_went_on_and_forgot_it_has_not_unmounted
          path b works
          run 7058964us
          lose-state a",
+    );
+}
+
+#[test]
+fn a_new_daemon_that_does_not_know_of_the_armed_watchdog_lets_it_reset_the_machine() {
+    // R-LEASE-7
+    must_suffer_from(
+        (Mutant::ForgetsArmed, &["needless reset"]),
+        6_000_069_764,
+        "start a
+         start b
+         start c
+         run 1000000us
+         power-off a
+         power-off b
+         kill c
+         start c
+         run 13s",
     );
 }
