@@ -165,7 +165,7 @@ fn soaks(lines: &[Value]) -> String {
 /// Of both nodes, `a / b`: `a` owns all groups until they move to `b`, which is then turned off.
 fn groups(lines: &[Value]) -> String {
     let mut text = String::from(
-        "\n| groups | start: heartbeat thread | at rest, a second: heartbeat thread | whole daemon | standby of all | took | power off | took |\n\
+        "\n| groups | start: decisions | at rest, a second: heartbeat thread | whole daemon | standby of all | took | power off | took |\n\
          | --- | --- | --- | --- | --- | --- | --- | --- |\n",
     );
     let mut lines: Vec<&Value> = lines.iter().filter(|line| line["groups"].is_string()).collect();
@@ -181,12 +181,12 @@ fn groups(lines: &[Value]) -> String {
         text.push_str(&format!(
             "| {} | {} | {} | {} | {} | {:.0} | {:.1} | {:.0} |\n",
             line["groups"].as_str().unwrap_or("").trim(),
-            both(&start["heartbeat_ms"], 1.0),
+            both(&start["decisions_ms"], 1.0),
             both(&rest["heartbeat_ms"], seconds),
             both(&rest["daemon_ms"], seconds),
-            both(&standby["heartbeat_ms"], 1.0),
+            both(&standby["decisions_ms"], 1.0),
             standby["took_ms"].as_f64().unwrap_or(f64::NAN),
-            off["heartbeat_ms"].as_f64().unwrap_or(f64::NAN),
+            off["decisions_ms"].as_f64().unwrap_or(f64::NAN),
             off["took_ms"].as_f64().unwrap_or(f64::NAN),
         ));
     }

@@ -2,7 +2,7 @@
 
 use crate::bench::{ADDRESS, Bench, DEADTIME, LEASE, NONE, ms, row, save};
 use hearth_control::Status;
-use hearth_lab::{AddressChange, AddressWatch, ChangeKind, millis};
+use hearth_lab::{AddressChange, AddressWatch, ChangeKind, HeldThread, millis, now};
 
 fn frozen(extra: &str, fault: &str, bound: u64) {
     let mut thaw = None;
@@ -60,4 +60,30 @@ fn a_thawed_owner_knows_of_the_outage_that_it_slept_through() {
     bench.cluster.lab.thaw("a").unwrap();
     bench.wait("a", "it knows of the same outages", |status| outages(status) == outages(&there));
     assert!(outages(&there)[0][0].took_ms.is_some_and(|took| took > 300), "{there:?}");
+}
+
+/// R-MEM-10. Harm: a node that is busy with a decision is taken for dead; or one that never ends it keeps the service down.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn heartbeats_go_on_during_a_long_decision_and_not_for_ever() {
+    let bench = Bench::address("");
+    let ponders = |name| {
+        // A question is for that thread, and it stays for a second.
+        bench.cluster.status(name).unwrap();
+        HeldThread::hold(bench.cluster.lab.machine(name).unwrap(), "decisions").unwrap()
+    };
+    let held = ponders("b");
+    bench.watch(DEADTIME + ms(100));
+    drop(held);
+    bench.settled("a");
+    if bench.cluster.log("a", usize::MAX).contains("event=node-died") {
+        bench.fail("b is taken for dead");
+    }
+    let (held, from) = (ponders("a"), now());
+    bench.served_by("b", from);
+    drop(held);
+    let sample = bench.sample(from, bench.watch(4 * DEADTIME));
+    bench.settled("b");
+    // The address is silent from the end of the lease on, and so are the heartbeats.
+    bench.says_nothing(&sample, DEADTIME + ms(100), 0);
 }

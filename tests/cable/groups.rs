@@ -24,6 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 #[derive(Clone, Copy, Default)]
 struct Used {
     heartbeat: u64,
+    decisions: u64,
     daemon: u64,
 }
 
@@ -73,19 +74,25 @@ impl Many {
             let daemons = machine.processes().into_iter().filter(|process| process.name == "hearthd");
             daemons.fold(Used::default(), |sum, process| Used {
                 heartbeat: sum.heartbeat + cpu_ns(process.pid, Some("heartbeat")),
+                decisions: sum.decisions + cpu_ns(process.pid, Some("decisions")),
                 daemon: sum.daemon + cpu_ns(process.pid, None),
             })
         })
     }
 
-    /// What each heartbeat thread, and each daemon, used while something was done, in milliseconds, and how long it took.
+    /// What each daemon and two of its threads used while something was done, in milliseconds, and how long it took.
     fn cost(&self, what: impl FnOnce()) -> Value {
         let (from, before) = (now(), self.used());
         what();
         let (after, took) = (self.used(), now() - from);
         let spent =
             |of: fn(&Used) -> u64| [0, 1].map(|node| millis(of(&after[node]).saturating_sub(of(&before[node]))));
-        json!({ "took_ms": millis(took), "heartbeat_ms": spent(|used| used.heartbeat), "daemon_ms": spent(|used| used.daemon) })
+        json!({
+            "took_ms": millis(took),
+            "heartbeat_ms": spent(|used| used.heartbeat),
+            "decisions_ms": spent(|used| used.decisions),
+            "daemon_ms": spent(|used| used.daemon),
+        })
     }
 }
 
@@ -113,6 +120,10 @@ fn nobody_is_taken_for_dead_while_all_groups_move() {
             many.all_on("b");
         });
         println!("standby {moved}");
+        for node in 0..2 {
+            let (beats, decides) = (&moved["heartbeat_ms"][node], &moved["decisions_ms"][node]);
+            assert!(beats.as_f64() < decides.as_f64(), "the move is worked out by the thread that beats");
+        }
         for name in ["a", "b"] {
             let log = many.cluster.log(name, usize::MAX);
             let died: Vec<&str> = log.lines().filter(|line| line.contains("event=node-died")).collect();
@@ -123,7 +134,7 @@ fn nobody_is_taken_for_dead_while_all_groups_move() {
         many.all_on("a");
         let off = json!({
             "took_ms": millis(now() - at),
-            "heartbeat_ms": millis(many.used()[0].heartbeat - before[0].heartbeat),
+            "decisions_ms": millis(many.used()[0].decisions - before[0].decisions),
         });
         let worst = millis(stalls.worst(from, now()));
         println!("power off {off}, worst stall {worst:.1} ms");

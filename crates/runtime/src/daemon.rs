@@ -1,7 +1,7 @@
 //! One run of the daemon: opens everything, connects the threads, ends in order.
 
 use crate::clock;
-use crate::core_thread::Core;
+use crate::core_loop::Core;
 use crate::files::{self, System};
 use crate::gatekeeper::Gatekeeper;
 use crate::log::Log;
@@ -14,7 +14,9 @@ use crate::peers::PeerAddresses;
 use crate::recorder::Recorder;
 use crate::self_fence::Trigger;
 use crate::storage::{Storage, StorageError, written_ago};
+use crate::threads::{self, Priority};
 use crate::urgent;
+use crate::voice::SharedVoice;
 use crate::volatile::Volatile;
 use crate::watchdog::WatchdogThread;
 use hearth_agents::net::AddressAgent;
@@ -154,9 +156,8 @@ pub fn run(config: Config, folders: Folders, node: Option<String>, version: &str
     let persists = store(storage, post.clone(), realtime).map_err(machine("no thread can be started"))?;
     let core = Core {
         controller,
-        media: Media::new(&config.cluster.media),
+        voice: SharedVoice::new(Media::new(&config.cluster.media), ring, config.cluster.timing),
         peers: PeerAddresses::new(config.cluster.local.clone(), config.cluster.nodes.clone()),
-        ring,
         gate: Gatekeeper::open(config.is_gated(), config.cluster.timing.lease(), agent.clone()),
         lease,
         watchdog: WatchdogThread::new(post.clone(), realtime),
@@ -164,7 +165,7 @@ pub fn run(config: Config, folders: Folders, node: Option<String>, version: &str
         mailbox,
         orders,
         persists,
-        realtime,
+        priority: Priority::new(realtime),
         recorder,
     };
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -178,10 +179,10 @@ pub fn run(config: Config, folders: Folders, node: Option<String>, version: &str
             .map_err(machine("the network cannot be watched"))?;
         let (done, finished) = tokio::sync::oneshot::channel();
         std::thread::Builder::new()
-            .name("heartbeat".into())
+            .name("decisions".into())
             .stack_size(STACK)
             // The receiver is gone only if the main thread ended first.
-            .spawn(move || drop(done.send(core.run())))
+            .spawn(move || drop(done.send(threads::decide(core))))
             .map_err(machine("no thread can be started"))?;
         main.serve(Orders::new(ordered, note), finished).await.map_err(machine("the heartbeat thread failed"))
     });

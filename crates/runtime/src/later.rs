@@ -1,4 +1,4 @@
-//! What the heartbeat thread leaves to be worked out elsewhere: plans and answers of a large cluster.
+//! What the core loop leaves to be worked out elsewhere: plans and answers of a large cluster.
 
 use crate::control::Askers;
 use crate::messages::Post;

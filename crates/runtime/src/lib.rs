@@ -6,7 +6,7 @@
 //! In: the checked configuration and three folders. Out: an exit reason.
 //!
 //! Invariants: whatever stands behind a persist waits until it is durable, except heartbeats and the gate (R-LEDGER-3);
-//! the heartbeat thread never waits for a disk, a process, a client or another medium (R-WIRE-7).
+//! the core loop never waits for a disk, a process, a client or another medium (R-WIRE-7).
 
 #![deny(unsafe_code)]
 
@@ -17,7 +17,7 @@ mod table;
 mod alerts;
 pub mod clock;
 mod control;
-mod core_thread;
+mod core_loop;
 mod daemon;
 pub mod director;
 mod fences;
@@ -51,8 +51,10 @@ mod stalls;
 pub mod storage;
 pub mod supervise;
 mod sys;
+mod threads;
 mod urgent;
 pub mod vault;
+mod voice;
 mod volatile;
 mod waiting;
 mod watchdog;

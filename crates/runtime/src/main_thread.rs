@@ -1,4 +1,4 @@
-//! The main thread: does what the heartbeat thread leaves to it, reads changed files, and answers people.
+//! The main thread: does what the core loop leaves to it, reads changed files, and answers people.
 
 use crate::alerts::Alerts;
 use crate::control::{self, Askers, ReloadAsked};
@@ -137,7 +137,7 @@ impl Main {
                         }
                     },
                     None => {
-                        // The heartbeat thread is gone, and everything that it ordered is done.
+                        // The core loop is gone, and everything that it ordered is done.
                         let ended = (&mut finished).await.map_err(|_| io::Error::other("it panicked"))?;
                         self.pings.abort();
                         self.askers.finish().await;
@@ -162,7 +162,7 @@ impl Main {
         }
     }
 
-    /// Does what the heartbeat thread leaves to this one; the reason if it is the last.
+    /// Does what the core loop leaves to this one; the reason if it is the last.
     fn obey(&mut self, output: Output) -> Option<String> {
         match output {
             Output::StartOp(request) => self.ops.start(request),
@@ -211,7 +211,7 @@ impl Main {
             | Output::VolatileLease { .. }
             | Output::PetWatchdog { .. }
             | Output::ResetSelf { .. }
-            | Output::CloseWatchdog => debug_assert!(false, "done on the heartbeat thread"),
+            | Output::CloseWatchdog => debug_assert!(false, "done in the core loop"),
         }
         None
     }

@@ -15,7 +15,7 @@ use std::sync::{Arc, mpsc};
 
 /// To the main thread.
 pub(crate) enum ToMain {
-    /// Something that the heartbeat thread does not do itself.
+    /// Something that the core loop does not do itself.
     Output(Box<Output>),
     /// These addresses are stopped next, one right after the other.
     GivesUp(Vec<IpAddr>),
@@ -65,7 +65,7 @@ pub(crate) struct MayReload {
     pub(crate) answer: tokio::sync::oneshot::Sender<Vec<String>>,
 }
 
-/// To the heartbeat thread.
+/// To the core loop.
 pub(crate) enum News {
     Input(Box<Input>),
     /// Interfaces came, went, or changed their names.
@@ -76,7 +76,7 @@ pub(crate) enum News {
     Persisted(u64, Result<(), String>),
 }
 
-/// The heartbeat thread's end.
+/// The core loop's end.
 pub(crate) struct Mailbox {
     news: mpsc::Receiver<News>,
     woken: UnixStream,
@@ -101,7 +101,7 @@ pub(crate) fn mailbox() -> io::Result<(Post, Mailbox)> {
 impl Post {
     /// Hands over and wakes the thread.
     pub(crate) fn send(&self, news: News) {
-        // Fails only when the heartbeat thread has ended; a full pipe wakes it already.
+        // Fails only when the core loop has ended; a full pipe wakes it already.
         let _ = self.news.send(news);
         let _ = (&*self.wake).write(&[0]);
     }

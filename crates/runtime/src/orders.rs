@@ -1,4 +1,4 @@
-//! The main thread's end of what the heartbeat thread orders.
+//! The main thread's end of what the core loop orders.
 
 use crate::messages::ToMain;
 use crate::volatile::NoteFile;
@@ -19,7 +19,7 @@ impl Orders {
         Orders { from, note }
     }
 
-    /// Waits for orders and takes all that have come by then; none when the heartbeat thread has ended. What of them is for
+    /// Waits for orders and takes all that have come by then; none when the core loop has ended. What of them is for
     /// the next daemon is written down before anything else of them is begun (R-TAKE-4), and only the newest note: with
     /// hundreds of resources each takes milliseconds.
     pub(crate) async fn next(&mut self) -> Option<Vec<ToMain>> {

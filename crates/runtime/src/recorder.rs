@@ -1,6 +1,6 @@
 //! The recording of this run: a ring of files beside the state, written by a thread of its own.
 //!
-//! The heartbeat thread hands over what it was told in bounded batches and waits for nothing; what finds no room is
+//! The core loop hands over what it was told in bounded batches and waits for nothing; what finds no room is
 //! counted and stands in the file as a gap. A disk that does not take it ends the recording and nothing else.
 
 mod keeper;
@@ -48,7 +48,7 @@ enum Note {
     End,
 }
 
-/// The heartbeat thread's end.
+/// The core loop's end.
 pub(crate) struct Recorder {
     batch: Vec<Told>,
     lost: u64,
@@ -119,11 +119,16 @@ impl Recorder {
     /// Whether a checkpoint would be taken: where the other end is behind it would be made for nothing, and again with the
     /// next input, on a machine that has no time for it.
     fn wants_checkpoint(&mut self, now: Timestamp) -> bool {
-        if !self.next_part.load(Ordering::Relaxed) || now < self.pause_until || self.is_full() {
+        if !self.may_copy(now) {
             return false;
         }
         self.hand_over();
         self.lost == 0 && !self.is_full()
+    }
+
+    /// Whether [`Recorder::before`] may copy the node.
+    pub(crate) fn may_copy(&self, now: Timestamp) -> bool {
+        self.next_part.load(Ordering::Relaxed) && now >= self.pause_until && !self.is_full()
     }
 
     fn is_full(&self) -> bool {

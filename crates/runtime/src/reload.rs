@@ -90,7 +90,7 @@ impl Fresh {
         Ok(Fresh { write, config, notes, log, ring, ports, gate, trigger })
     }
 
-    /// Reads, and asks the heartbeat thread whether what it read would harm what runs.
+    /// Reads, and asks the core loop whether what it read would harm what runs.
     /// With an `edit`, a file as it would be; it is written, if that is meant, when nothing speaks against it.
     pub(crate) async fn read(
         folders: Folders,
@@ -135,7 +135,7 @@ impl Fresh {
         Ok(fresh)
     }
 
-    /// What the heartbeat thread takes over.
+    /// What the core loop takes over.
     pub(crate) fn reloaded(self) -> Reloaded {
         let Fresh { config, ring, ports, gate, trigger, .. } = self;
         Reloaded { config, ring, ports, gate, trigger }

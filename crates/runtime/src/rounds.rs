@@ -1,5 +1,5 @@
 //! What runs is asked here again and again whether it still does, and what does not run whether it does by now. The
-//! heartbeat thread hears only of what is new: hundreds of resources at rest cost it nothing.
+//! core loop hears only of what is new: hundreds of resources at rest cost it nothing.
 
 use crate::messages::Post;
 use hearth_agents::cancel::{Cancel, CancelHandle};

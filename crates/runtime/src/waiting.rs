@@ -1,4 +1,4 @@
-//! What the heartbeat thread waits for: its timer, news, the gate, and packets.
+//! What the loop waits for: its timer, news, the gate, and packets.
 //!
 //! The kernel is told of them once and not with every wait: a beat waits two or three times.
 
@@ -32,6 +32,8 @@ pub(crate) struct Waiting {
 pub(crate) struct Ready {
     pub(crate) news: bool,
     pub(crate) gate: bool,
+    /// Which of [`Media::sockets`], a bit each.
+    pub(crate) ports: u64,
 }
 
 impl Waiting {
@@ -40,15 +42,12 @@ impl Waiting {
         Ok(Waiting { timer, armed: None, sources: Epoll::new()?, told: None })
     }
 
-    /// Waits until `due` at the latest, or only looks. The ports of `media` learn for themselves what they can read.
-    pub(crate) fn wait(
+    /// These are the sources from now on.
+    pub(crate) fn follow(
         &mut self,
-        due: Option<Timestamp>,
-        only_looks: bool,
         (news, gate): (BorrowedFd<'_>, Option<BorrowedFd<'_>>),
-        media: &mut Media,
-    ) -> io::Result<Ready> {
-        self.arm(due)?;
+        media: &Media,
+    ) -> io::Result<()> {
         let gate_number = gate.map(|gate| gate.as_raw_fd());
         let known = |(gate, openings): &(Option<RawFd>, Vec<u64>)| {
             *gate == gate_number && media.sockets().map(|(opening, _)| opening).eq(openings.iter().copied())
@@ -56,13 +55,19 @@ impl Waiting {
         if !self.told.as_ref().is_some_and(known) {
             self.tell(news, gate, media)?;
         }
+        Ok(())
+    }
+
+    /// Waits until `due` at the latest, or only looks.
+    pub(crate) fn wait(&mut self, due: Option<Timestamp>, only_looks: bool) -> io::Result<Ready> {
+        self.arm(due)?;
         let mut ready = Ready::default();
         // Errors count as well: whoever reads learns of them.
         self.sources.wait(only_looks, |source| match source {
             TIMER => {}
             NEWS => ready.news = true,
             GATE => ready.gate = true,
-            port => media.set_readable((port - MEDIA) as usize),
+            port => ready.ports |= 1 << (port - MEDIA),
         })?;
         Ok(ready)
     }

@@ -179,13 +179,16 @@ fn lifetimes_that_last_for_a_while_are_renewed_a_few_at_a_time() {
     let again = |lifetime: u32, enough: u32| agent.renew_again(lifetime * second, enough * second, now() + second);
     assert_eq!(again(200, 70), None, "never");
     assert!(agent.renew_all(&all, 200 * second, 70 * second, now() + second).is_empty());
-    assert_eq!(longer_than(150), 32);
+    assert_eq!((longer_than(150), agent.renews_few()), (16, true));
+    assert_eq!((again(200, 70), longer_than(150)), (Some(Vec::new()), 32));
     assert_eq!((again(200, 70), longer_than(150)), (Some(Vec::new()), 40));
     assert_eq!((again(300, 70), longer_than(250)), (Some(Vec::new()), 0), "enough is left");
     assert_eq!((again(300, 500), longer_than(250)), (Some(Vec::new()), 40), "half of what is enough is not left");
     let late = agent.renew_again(400 * second, Duration::MAX, now()).unwrap();
     assert_eq!((late.len(), longer_than(350)), (40, 0), "the right has ended");
+    assert!(!agent.renews_few(), "all are due");
     assert_eq!((again(400, 700), longer_than(350)), (Some(Vec::new()), 40), "they are tried again");
     agent.withdraw(specs[0].ip).unwrap();
     assert_eq!(again(200, 70), None, "something has changed");
+    assert!(!agent.renews_few(), "all are looked at anew");
 }

@@ -1,4 +1,4 @@
-//! The socket against clients that are many, slow, long-winded or gone; the test plays the heartbeat thread.
+//! The socket against clients that are many, slow, long-winded or gone; the test plays the core loop.
 
 use super::*;
 use crate::messages::{Mailbox, News, mailbox};

@@ -1,4 +1,4 @@
-//! The gate and the addresses behind it, as the heartbeat thread drives them (R-LEASE-8, R-LEASE-11).
+//! The gate and the addresses behind it, as the core loop drives them (R-LEASE-8, R-LEASE-11).
 
 #[cfg(test)]
 mod table;
@@ -73,6 +73,8 @@ pub(crate) trait Addresses {
     ) -> Vec<String>;
     /// As [`AddressAgent::renew_again`].
     fn renew_again(&self, lifetime: Duration, enough: Duration, not_after: Timestamp) -> Option<Vec<String>>;
+    /// As [`AddressAgent::renews_few`].
+    fn renews_few(&self) -> bool;
     /// As [`AddressAgent::the_machines_own`].
     fn the_machines_own(&self, ips: &[IpAddr]) -> BTreeSet<IpAddr>;
     /// As [`AddressAgent::behind_directors`].
@@ -96,6 +98,10 @@ impl Addresses for AddressAgent {
 
     fn renew_again(&self, lifetime: Duration, enough: Duration, not_after: Timestamp) -> Option<Vec<String>> {
         AddressAgent::renew_again(self, lifetime, enough, not_after)
+    }
+
+    fn renews_few(&self) -> bool {
+        AddressAgent::renews_few(self)
     }
 
     fn the_machines_own(&self, ips: &[IpAddr]) -> BTreeSet<IpAddr> {
@@ -212,6 +218,16 @@ impl<D: Door, A: Addresses> Gatekeeper<D, A> {
     /// [`Gatekeeper::as_fd`] is readable.
     pub(crate) fn set_touched(&mut self) {
         self.touched = true;
+    }
+
+    /// Whether [`Gatekeeper::look`] has the kernel's tables to read.
+    pub(crate) fn is_touched(&self) -> bool {
+        self.asked && self.touched && self.gate.is_some()
+    }
+
+    /// Whether a tick and a renewal cost the same for any number of addresses.
+    pub(crate) fn is_slight(&self) -> bool {
+        !self.is_touched() && self.agent.renews_few()
     }
 
     /// Whether the gate is whole, if somebody touched the kernel's tables; it is put back if not.

@@ -124,6 +124,10 @@ impl Addresses for PaperAddresses {
         (enough < LASTS.get()).then(Vec::new)
     }
 
+    fn renews_few(&self) -> bool {
+        true
+    }
+
     fn the_machines_own(&self, ips: &[IpAddr]) -> BTreeSet<IpAddr> {
         ips.iter().filter(|_| ON_LO.get()).copied().collect()
     }

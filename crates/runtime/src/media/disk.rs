@@ -47,7 +47,7 @@ impl Shared {
     }
 }
 
-/// The heartbeat thread's end.
+/// The core loop's end.
 pub(super) struct Board {
     device: Arc<str>,
     socket: UnixDatagram,

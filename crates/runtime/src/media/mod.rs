@@ -325,11 +325,16 @@ impl Media {
         })
     }
 
-    /// That one of [`Media::sockets`] has something to read.
-    pub(crate) fn set_readable(&mut self, socket: usize) {
-        if let Some(port) = self.ports.iter_mut().filter(|port| port.open.is_some()).nth(socket) {
-            port.readable = true;
+    /// Those of [`Media::sockets`] have something to read, a bit each.
+    pub(crate) fn set_readable(&mut self, sockets: u64) {
+        for (number, port) in self.ports.iter_mut().filter(|port| port.open.is_some()).enumerate() {
+            port.readable |= sockets >> number & 1 == 1;
         }
+    }
+
+    /// How many lines there are.
+    pub(crate) fn links(&self) -> usize {
+        self.ports.iter().map(|port| port.lanes.len()).sum()
     }
 
     /// When `mend` or `pump` has something to do.

@@ -52,7 +52,7 @@ impl Site {
         tokio::time::timeout(DEADLINE, wait).await.unwrap_or_else(|_| panic!("waited {DEADLINE:?} for: {what}"));
     }
 
-    /// The heartbeat thread is told that the service is not as it was.
+    /// The core loop is told that the service is not as it was.
     fn is_told(&mut self) -> bool {
         match self.mailbox.take() {
             Some(News::Input(input)) => {
@@ -84,7 +84,7 @@ fn run(test: impl Future<Output = ()>) {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(test);
 }
 
-/// Harm: a service dies, and nobody hears of it; or hundreds that run wake the heartbeat thread each time they are asked.
+/// Harm: a service dies, and nobody hears of it; or hundreds that run wake the core loop each time they are asked.
 #[test]
 fn only_what_is_new_is_told_and_it_is_not_asked_twice() {
     run(async {

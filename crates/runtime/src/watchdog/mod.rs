@@ -1,6 +1,6 @@
-//! The watchdog's thread: it does what the heartbeat thread orders, and nothing by itself (R-LEASE-7).
+//! The watchdog's thread: it does what the core loop orders, and nothing by itself (R-LEASE-7).
 //!
-//! A driver may take seconds over a pet (one that talks to a management controller does), and the heartbeat thread waits
+//! A driver may take seconds over a pet (one that talks to a management controller does), and the core loop waits
 //! for nobody. So each pet is ordered with the end of the right to it, and the clock is read behind whatever held it up:
 //! where no order comes, or only late ones, the machine is reset.
 
@@ -41,7 +41,7 @@ trait Hardware {
     fn close(&mut self) -> Result<(), String>;
 }
 
-/// The heartbeat thread's end. The thread begins with the first order.
+/// The core loop's end. The thread begins with the first order.
 pub(crate) struct WatchdogThread {
     post: Post,
     realtime: Option<u8>,
@@ -92,7 +92,7 @@ fn begin(post: Post, realtime: Option<u8>) -> io::Result<(Sender<Order>, Receive
     let (done, ended) = mpsc::channel();
     std::thread::Builder::new().name("watchdog".into()).stack_size(crate::daemon::STACK).spawn(move || {
         if let Some(priority) = realtime {
-            // The heartbeat thread has warned already where this is not allowed.
+            // The core loop has warned already where this is not allowed.
             let _ = crate::sys::realtime(crate::sys::HERE, priority);
         }
         let mut keeper = Keeper::new(Device::default(), |seen| post.input(Input::WatchdogSeen(seen)));

@@ -48,13 +48,19 @@ pub fn firewall_without_addresses() {
     machine.start("daemon");
     machine.up();
     machine.run("nft add table ip somebody");
-    let slept = || {
+    let of = |thread: &str, file: &str| {
         let tasks = std::fs::read_dir(format!("/proc/{}/task", machine.pid())).unwrap();
-        let mut texts = tasks.map(|task| std::fs::read_to_string(task.unwrap().path().join("status")).unwrap());
-        let text = texts.find(|text| text.starts_with("Name:\theartbeat")).expect("the heartbeat thread");
+        let is_it = |task: &std::path::PathBuf| std::fs::read_to_string(task.join("comm")).unwrap().trim() == thread;
+        let task = tasks.map(|task| task.unwrap().path()).find(is_it).expect("a thread of that name");
+        std::fs::read_to_string(task.join(file)).unwrap()
+    };
+    let slept = || {
+        let text = of("heartbeat", "status");
         let line = text.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:")).expect("its waits");
         line.trim().parse::<u64>().unwrap()
     };
-    let before = slept();
-    wait("the heartbeat thread waits for something", || (slept() >= before + 20).then_some(()));
+    let decided = || of("decisions", "schedstat").split(' ').next().unwrap().parse::<u128>().unwrap();
+    let (began, before) = (std::time::Instant::now(), (slept(), decided()));
+    wait("the heartbeat thread waits for something", || (slept() >= before.0 + 20).then_some(()));
+    assert!(decided() - before.1 < began.elapsed().as_nanos() / 2, "the other thread of the loop never waits");
 }

@@ -10,7 +10,7 @@ use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 /// Lifetimes that are set anew with one look, if there is time: each takes some 10 us, for which a heartbeat waits.
-const RENEWED_AT_ONCE: usize = 32;
+const RENEWED_AT_ONCE: usize = 16;
 
 /// Addresses by the end of their lifetime; first those that have none of ours.
 #[derive(Debug)]
@@ -18,6 +18,8 @@ pub(super) struct Queue {
     ends: VecDeque<(Option<Instant>, IpAddr)>,
     /// How often anything else had been changed when it was made.
     changes: u64,
+    /// Up to so much before its end a lifetime may wait for a later look.
+    margin: Duration,
 }
 
 impl AddressAgent {
@@ -66,7 +68,12 @@ impl AddressAgent {
         drop(held);
         ends.sort_unstable();
         let mut queue = self.renewed.lock().unwrap_or_else(PoisonError::into_inner);
-        self.renew_due(queue.insert(Queue { ends: ends.into(), changes }), lifetime, enough, not_after)
+        self.renew_due(
+            queue.insert(Queue { ends: ends.into(), changes, margin: enough / 2 }),
+            lifetime,
+            enough,
+            not_after,
+        )
     }
 
     /// The same with those of the last call, at the cost of what is due; none: somebody has touched one of them since.
@@ -76,8 +83,20 @@ impl AddressAgent {
         Some(self.renew_due(queue, lifetime, enough, not_after))
     }
 
+    /// Whether a renewal would touch only a few addresses now, however many there are.
+    pub fn renews_few(&self) -> bool {
+        let has_time = |queue: &Queue| {
+            let left = |end: Instant| end.saturating_duration_since(Instant::now());
+            let first = queue.ends.front().map(|(end, _)| end.map_or(Duration::ZERO, left));
+            queue.changes == self.held.changes() && first.is_none_or(|left| left > queue.margin)
+        };
+        let are_few = self.held.lock().len() <= RENEWED_AT_ONCE;
+        are_few || self.renewed.lock().unwrap_or_else(PoisonError::into_inner).as_ref().is_some_and(has_time)
+    }
+
     /// Everything that has to be renewed now, and some of what is only better renewed.
     fn renew_due(&self, queue: &mut Queue, lifetime: Duration, enough: Duration, not_after: Timestamp) -> Vec<String> {
+        queue.margin = enough / 2;
         let now = Instant::now();
         let within = |span: Duration| {
             queue.ends.partition_point(|(end, _)| end.is_none_or(|end| end.saturating_duration_since(now) <= span))

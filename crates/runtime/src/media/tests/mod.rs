@@ -56,7 +56,7 @@ fn heard(media: &mut Media, within: Duration) -> Vec<Heard> {
 fn heard_now(media: &mut Media) -> Vec<Heard> {
     let (mut all, mut changes) = (Vec::new(), Vec::new());
     loop {
-        (0..8).for_each(|socket| media.set_readable(socket));
+        media.set_readable(u64::MAX);
         media.receive(clock::now(), 64, &mut changes, &mut |arrival| {
             all.push(Heard { bytes: arrival.bytes.to_vec(), link: arrival.links.first(), source: arrival.source });
         });

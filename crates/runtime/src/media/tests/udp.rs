@@ -287,7 +287,7 @@ fn r_wire_7_a_flood_on_one_interface_delays_neither_timers_nor_the_next_interfac
             assert!(start.elapsed() < DEADLINE, "the packet of the other interface does not come");
             let ready = is_readable(&near, 1);
             let (mut count, mut changes) = (0, Vec::new());
-            (0..8).for_each(|socket| near.set_readable(socket));
+            near.set_readable(u64::MAX);
             near.receive(clock::now(), 64, &mut changes, &mut |arrival| {
                 count += 1;
                 heard |= arrival.bytes == b"true";
@@ -309,7 +309,7 @@ fn what_comes_alone_is_taken_with_one_look_and_what_comes_together_with_two() {
     (0..10).for_each(|_| send(&mut far, 0, b"one of ten"));
     let mut taken = |at| {
         let (mut count, mut changes) = (0, Vec::new());
-        near.set_readable(0);
+        near.set_readable(1);
         near.receive(at, 64, &mut changes, &mut |_| count += 1);
         count
     };

@@ -1,0 +1,133 @@
+//! One input goes through the controller, and what that orders is done here or handed on.
+
+use super::Loop;
+use crate::control::hidden;
+use crate::messages::{Persist, ToMain};
+use crate::recorder::Recorder;
+use hearth_control::Request;
+use hearth_controller::{Input, Output};
+use hearth_types::{OpAction, Timestamp};
+use std::net::IpAddr;
+use std::sync::mpsc;
+use std::time::Duration;
+
+/// How long a machine that resets itself waits for what is written of it.
+const LAST_WORDS: Duration = Duration::from_millis(500);
+
+impl Loop {
+    pub(super) fn handle(&mut self, now: Timestamp, input: Input) {
+        if matches!(input, Input::Shutdown { .. } | Input::Request { request: Request::Stop, .. }) {
+            crate::storage::leaves();
+        }
+        let mut out = std::mem::take(&mut self.out);
+        if let Input::PeerAddress { address, .. } = &input {
+            self.core.gate.met(*address);
+        }
+        let controller = &mut self.core.controller;
+        let files = controller.resource_files();
+        let noted = self.core.recorder.as_mut().map(|recorder| {
+            recorder.before(now, controller);
+            input.clone()
+        });
+        controller.handle(now, input, &mut out);
+        if controller.resource_files() != files {
+            // Before anybody is told of new names, or they are written down.
+            let seals = hidden::learn(controller.resource_names());
+            self.core.recorder.iter().filter(|_| seals).for_each(Recorder::seal);
+        }
+        if let Some((recorder, input)) = self.core.recorder.as_mut().zip(noted) {
+            recorder.note(now, input, &out);
+        }
+        self.core.gate.foresee(&out);
+        for output in out.drain(..) {
+            if let Output::Persist { ticket, state, log } = output {
+                self.held.barrier(ticket);
+                // Fails only when the storage thread is gone, which ends the daemon anyway.
+                let _ = self.core.persists.send(Persist { ticket, state, log });
+            } else if let Some(output) = self.held.offer(output) {
+                self.execute(output);
+            }
+        }
+        self.out = out;
+    }
+
+    pub(super) fn execute(&mut self, output: Output) {
+        match output {
+            Output::Send { link, version, message } => self.core.voice.take().say(link, version, &message),
+            Output::GateTick { resources, decided_at, hold } => {
+                let news = self.core.gate.tick(&resources, decided_at + hold);
+                self.inputs.extend(news);
+            }
+            Output::GateShut { resources } => self.core.gate.shut(&resources),
+            Output::RenewLifetime { resources, lifetime, not_after } => {
+                self.core.gate.renew(resources, lifetime, not_after);
+            }
+            Output::PetWatchdog { device, not_after } => self.core.watchdog.pet(device, not_after),
+            Output::CloseWatchdog => self.core.watchdog.close(),
+            Output::ResetSelf { what } => self.reset(what),
+            Output::VolatileLease { until } => {
+                if let Err(error) = self.core.lease.write(until) {
+                    tracing::warn!("the lease cannot be noted for the next daemon: {error}");
+                }
+            }
+            Output::Guard { resources } => {
+                let news = self.core.gate.guard(&resources);
+                self.inputs.extend(news);
+                self.order(Output::Guard { resources });
+            }
+            Output::Halt { reason } => {
+                self.order(Output::Halt { reason });
+                self.halted = true;
+            }
+            other => self.order(other),
+        }
+    }
+
+    /// Whether this machine can be reset.
+    pub(super) fn tell_trigger(&mut self) {
+        if let Some(trigger) = &self.core.trigger {
+            let able = trigger.as_ref().map(|_| ()).map_err(Clone::clone);
+            self.feed(Input::SelfFenceSeen(able));
+        }
+    }
+
+    /// Ends everything here, when log and recording say why, or a moment later where they hang: nothing else is done here,
+    /// for a log on a disk that hangs would keep the machine from its end.
+    fn reset(&mut self, what: String) {
+        let (what, (done, all_done)) = (hidden::shown(&what), mpsc::channel::<()>());
+        if let Some(recorder) = &mut self.core.recorder {
+            recorder.settle(done.clone());
+        }
+        // Fails only when the main thread ended.
+        let _ = self.core.orders.send(ToMain::LastWords(what, done));
+        // Nobody says anything there: it ends when each of them has dropped its end.
+        let _ = all_done.recv_timeout(LAST_WORDS);
+        let trouble = match &mut self.core.trigger {
+            Some(Ok(trigger)) => trigger.pull(),
+            Some(Err(why)) => why.clone(),
+            None => "ha.cf does not ask for it".to_owned(),
+        };
+        self.inputs.push_back(Input::SelfFenceSeen(Err(trouble)));
+    }
+
+    /// What is stopped right behind an address: all that stands before it in its group, up to the first that is none.
+    fn stopped_with(&self, output: &Output) -> Option<Vec<IpAddr>> {
+        let Output::StartOp(request) = output else { return None };
+        let (id, record) = (&request.resource.id, self.core.controller.record()?);
+        let (group, _) = record.model.resource(id).filter(|_| request.action == OpAction::Stop)?;
+        if record.wants(id, self.core.peers.local()).is_some() {
+            return None;
+        }
+        let behind = group.resources.iter().rev().skip_while(|spec| spec.id != *id);
+        let ips: Vec<IpAddr> = behind.map_while(|spec| Some(spec.address()?.ip)).collect();
+        (ips.len() > 1).then_some(ips)
+    }
+
+    fn order(&mut self, output: Output) {
+        if let Some(ips) = self.stopped_with(&output) {
+            let _ = self.core.orders.send(ToMain::GivesUp(ips));
+        }
+        // Fails only when the main thread ended, which ends the daemon.
+        let _ = self.core.orders.send(ToMain::Output(Box::new(output)));
+    }
+}
