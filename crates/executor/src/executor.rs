@@ -255,6 +255,10 @@ impl Executor {
         for id in self.outbox.confirm(record, &self.local, self.incarnation) {
             self.touch(&id);
         }
+        let admission = |record| admitted(record, &self.local, self.incarnation).map(|node| node.admission);
+        if !same_line || self.record.as_ref().and_then(admission) != admission(record) {
+            self.try_stops_anew(record);
+        }
         if !same_line || !self.follow(record) {
             self.record = Some(record.clone());
             self.take_specs(record);

@@ -2,8 +2,8 @@
 
 use alloc::vec::Vec;
 use core::time::Duration;
-use hearth_cib::ReportKind;
-use hearth_types::{FailurePolicy, OnFail, OpAction, ResourceId};
+use hearth_cib::{Record, ReportKind};
+use hearth_types::{FailurePolicy, OnFail, OpAction, ResourceId, Timestamp};
 
 use crate::local::Local;
 use crate::outbox::admitted;
@@ -57,6 +57,25 @@ impl Executor {
             }
         }
         over.iter().for_each(|(id, _)| self.touch(id));
+    }
+
+    /// Nor does it know of a stop that failed before, and without that nobody turns this machine off (R-TAKE-8): it is tried at
+    /// once, and told if it fails again.
+    pub(crate) fn try_stops_anew(&mut self, record: &Record) {
+        let has_failed = |it: &Local| it.trouble_reported && it.stop_retry_at > Timestamp::ZERO;
+        let failed = self.resources.iter().filter(|(id, it)| has_failed(it) && self.knows_no_failed_stop(record, id));
+        for id in failed.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.touch(&id);
+            if let Some(it) = self.resources.get_mut(&id) {
+                it.stop_retry_at = Timestamp::ZERO;
+            }
+        }
+    }
+
+    /// Whether that record does not show that a stop of it has failed here, and is not about to be told.
+    pub(crate) fn knows_no_failed_stop(&self, record: &Record, id: &ResourceId) -> bool {
+        record.failure_count(id, &self.local, OpAction::Stop) == 0
+            && !self.outbox.any(id, |what| matches!(what, ReportKind::StopFailed { .. }))
     }
 
     /// For the next daemon.

@@ -219,6 +219,8 @@ impl Executor {
     ) {
         let (kept, on_fail) = (self.kept, self.failing.on_fail(id));
         let forced_counts = self.record.as_ref().is_some_and(|record| record.wire_version >= FORGETS_FROM);
+        // Also after `hearth clear`, if that came too early: the machine is turned off only for what the record shows.
+        let is_news = self.record.as_ref().is_some_and(|record| self.knows_no_failed_stop(record, id));
         let Some(it) = self.resources.get_mut(id) else { return };
         let took = result.took.as_millis();
         if let Some((code, message)) = failure_of(&result.outcome) {
@@ -244,7 +246,7 @@ impl Executor {
             };
             let text = format!("stop failed after {took} ms: {}{way_out}", message.trim_end_matches('.'));
             note(out, NoteKind::StopFailed, Some(id), &text);
-            if !it.trouble_reported || ignored {
+            if !it.trouble_reported || ignored || is_news {
                 it.trouble_reported = true;
                 self.outbox.push(id, op.upto, ReportKind::StopFailed { code, message });
             }

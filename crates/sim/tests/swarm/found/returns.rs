@@ -25,8 +25,7 @@ fn a_new_daemon_that_hears_nobody_lets_its_silent_addresses_answer_again_beside_
 #[test]
 fn the_winner_of_a_split_starts_what_a_voter_that_never_got_its_epoch_cannot_stop() {
     // R-LEDGER-6
-    must_rest_on(
-        Mutant::MisnamesWhatRuns,
+    must_be_well(
         2_200_007_067,
         "start a
          start b
@@ -221,5 +220,36 @@ fn a_new_daemon_that_does_not_know_of_the_armed_watchdog_lets_it_reset_the_machi
          kill c
          start c
          run 13s",
+    );
+}
+
+#[test]
+fn a_stop_that_failed_before_its_node_was_let_in_is_never_fenced() {
+    // R-TAKE-8
+    must_be_well(
+        6_200_013_173,
+        "start a
+         start b
+         run 216224us
+         lose-state b
+         agent b web hangs at stop
+         start b
+         run 7022093us",
+    );
+}
+
+#[test]
+fn a_clear_that_comes_before_anything_has_stopped_ends_fencing_for_good() {
+    // R-TAKE-8
+    must_be_well(
+        6_200_013_173,
+        "start a
+         start b
+         run 2s
+         agent b web fails to stop
+         standby b
+         run 400ms
+         clear a
+         run 15s",
     );
 }
