@@ -252,7 +252,7 @@ impl Executor {
             return Some("this node may not start anything now".into());
         }
         if self.rights.only_again && !it.has_run {
-            return Some("a node whose heartbeats are refused may run it".into());
+            return Some("a node whose heartbeats are refused, or cannot come in, may run it".into());
         }
         if !it.home {
             return Some("there is no interface for it".into());

@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::effects::Effects;
 use hearth_config::Medium;
 use hearth_control::Request;
-use hearth_types::{NodeName, Timestamp};
+use hearth_types::{NodeName, PermitKind, Timestamp};
 use hearth_wire::RefusalKind;
 use std::net::IpAddr;
 
@@ -53,11 +53,14 @@ impl Cluster {
         self.members.peers().find_map(|(name, _)| self.refused_words(now, name))
     }
 
-    /// Whether such a peer may have gone on alone: no majority and no fence device keeps it from that.
+    /// Whether such a peer, or any while this node is deaf, may have gone on alone: no majority and no fence device keeps it
+    /// from that.
     pub(crate) fn has_rival_unread(&self, now: Timestamp) -> bool {
         let is_unread = |name: &NodeName| self.members.refused_of(name, now).is_some_and(|refused| !refused.forged);
         let is_bound = self.has_leases() || self.config.cluster.fencing.is_configured();
-        !is_bound && self.members.peers().any(|(name, peer)| !peer.is_alive() && is_unread(name))
+        let is_off = || self.ledger.is_sole() && self.record().is_some_and(|it| it.permit == Some(PermitKind::Fenced));
+        let is_deaf = !self.connectivity.is_listening() && !is_off();
+        !is_bound && self.members.peers().any(|(name, peer)| !peer.is_alive() && (is_deaf || is_unread(name)))
     }
 
     /// Why a peer lives though no heartbeat of it counts; none: nothing says so.

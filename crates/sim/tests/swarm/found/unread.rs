@@ -133,3 +133,20 @@ fn refused_packets_count_as_forged_before_their_sender_was_asked_for() {
          run 748132us",
     );
 }
+
+#[test]
+fn a_deaf_node_takes_what_it_once_failed_to_start_when_that_failure_is_forgotten() {
+    // R-MEM-6
+    must_rest_on(
+        Mutant::SilenceAccuses,
+        6_500_124_102,
+        "start a
+         start b
+         run 444692us
+         trouble b 300
+         split a
+         run 1051675us
+         port b taken
+         run 10059227us",
+    );
+}
