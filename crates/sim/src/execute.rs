@@ -100,10 +100,7 @@ impl World {
                 machine.probes = names.iter().filter_map(|name| self.site.layout.node(name.as_str())).collect();
                 self.ask_on(node);
             }
-            Output::Volatile { text } if self.site.mutant == Some(Mutant::ForgetsArmed) => {
-                machine.volatile = Some(text.replace("\"watchdog\":", "\"_\":").replace("\"armed\":", "\"__\":"));
-            }
-            Output::Volatile { text } => machine.volatile = Some(text.to_string()),
+            Output::Volatile { text } => machine.volatile = Some(noted(&text, self.site.mutant)),
             Output::VolatileLease { until } => machine.lease = Some(until),
             Output::Reply { token, reply, more } => self.answered(node, token, *reply, more),
             Output::ReplyLater { token, reply, more } => self.answered(node, token, reply.get().clone(), more),
@@ -376,4 +373,12 @@ impl World {
 /// Of the interface to the clients' network.
 fn hardware_of(node: usize) -> String {
     format!("02:00:00:00:00:0{node}")
+}
+
+/// What the next daemon finds of a note.
+fn noted(text: &str, mutant: Option<Mutant>) -> String {
+    match mutant {
+        Some(Mutant::ForgetsArmed) => text.replace("\"watchdog\":", "\"_\":").replace("\"armed\":", "\"__\":"),
+        _ => text.to_owned(),
+    }
 }

@@ -55,10 +55,8 @@ fn place(input: &Input) -> usize {
     }
 }
 
-fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
-    let (resource, node) = (ResourceId::from(text.as_str()), NodeName::new(&text));
-    let some = flag.then(|| text.clone());
-    let segment = Segment {
+fn segment(node: &NodeName, number: u64, bytes: Vec<u8>, flag: bool) -> Segment {
+    Segment {
         from: node.clone(),
         incarnation: Incarnation(number),
         to: "b".into(),
@@ -71,7 +69,13 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
         to_session: flag.then_some(number),
         ask: flag,
         mark: flag.then_some(number),
-    };
+    }
+}
+
+fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
+    let (resource, node) = (ResourceId::from(text.as_str()), NodeName::new(&text));
+    let some = flag.then(|| text.clone());
+    let segment = segment(&node, number, bytes, flag);
     let at = Timestamp(number);
     let some_pill = some.clone();
     let outcome = if flag {
