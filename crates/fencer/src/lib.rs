@@ -179,8 +179,7 @@ fn judge_disk(facts: &Facts) -> Verdict {
     };
     let at = since + facts.claim_wait;
     if facts.now < at {
-        let reason =
-            format!("{peer} is lost and this node holds the disk lock, but {peer} may still have its addresses");
+        let reason = format!("{peer} is lost and this node holds the disk lock, but {peer} may not have stopped yet");
         return Verdict::Waiting { reason, until: Some(at) };
     }
     let reason = format!("{peer} is lost, and this node holds the disk lock");

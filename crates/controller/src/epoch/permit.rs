@@ -8,6 +8,7 @@ use crate::epoch::{EpochState, Turn, Waiting};
 use hearth_cib::Entry;
 use hearth_fencer::{Facts, Policy, Verdict};
 use hearth_types::{NodeName, PermitKind, ResourceId, Timestamp};
+use std::time::Duration;
 
 /// Leave to go on without another machine.
 struct Granted<'a> {
@@ -101,6 +102,7 @@ impl EpochState {
         let view = turn.cluster.members.peer(peer);
         let resigned = self.has_resigned(turn.cluster);
         let asked = self.peer_asked_since.is_some_and(|at| turn.now.since(at) >= turn.cluster.silence());
+        let reset = if turn.lease.confirmed { Duration::ZERO } else { turn.cluster.unheard_is_reset_within(peer) };
         Facts {
             now: turn.now,
             peer: peer.clone(),
@@ -116,7 +118,7 @@ impl EpochState {
             peer_answered_at: self.peer_answered.get(peer).copied(),
             lease: span,
             claimed: turn.lease.claimed_since(turn.cluster, turn.now),
-            claim_wait: turn.cluster.claim_wait(peer),
+            claim_wait: turn.cluster.claim_wait(peer).max(reset),
             watchdog: turn.cluster.watchdog_of(peer).is_some(),
         }
     }

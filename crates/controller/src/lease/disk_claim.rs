@@ -11,7 +11,7 @@ use crate::lease::Lease;
 use crate::peers::address_names::names;
 use crate::resources::Resources;
 use crate::{Output, Severity};
-use hearth_cib::Entry;
+use hearth_cib::{Entry, Record};
 use hearth_types::{ClaimHolder, ClaimWant, NodeName, PermitKind, Timestamp, by_any_clock};
 use hearth_wire::{Heartbeat, Tiebreaker as Named};
 use serde::{Deserialize, Serialize};
@@ -148,6 +148,17 @@ impl Cluster {
         match record.active_on(other).filter(is_address).any(open) || self.ledger.undecided_parts().any(given) {
             true => wait + self.lifetime() + crate::lease::EXPIRES_WITHIN,
             false => wait,
+        }
+    }
+
+    /// The same for a run that has not heard the other machine. Its disk may be an older copy, by which it would start what that
+    /// one still runs: only a reset ends more than addresses there.
+    pub(crate) fn unheard_is_reset_within(&self, other: &NodeName) -> Duration {
+        let is_unheard = self.members.peer(other).is_some_and(|peer| peer.last_heartbeat.is_none());
+        let has_more = |record: &Record| record.model.resources().any(|(_, spec)| spec.address().is_none());
+        match self.watchdog_of(other).filter(|_| is_unheard && self.ledger.record().is_some_and(has_more)) {
+            Some(timeout) => by_any_clock(self.config.cluster.timing.lease() + timeout) + crate::lease::PETS_WITHIN,
+            None => Duration::ZERO,
         }
     }
 

@@ -253,3 +253,25 @@ fn a_clear_that_comes_before_anything_has_stopped_ends_fencing_for_good() {
          run 15s",
     );
 }
+
+#[test]
+fn an_older_copy_of_a_disk_starts_by_the_disk_lock_what_the_frozen_peer_still_runs() {
+    // R-PAIR-1
+    must_rest_on(
+        Mutant::WatchdogIsLate,
+        6_700_128_375,
+        "start a
+         start b
+         run 156250us
+         standby b
+         run 179901us
+         backup a
+         standby a
+         run 125402us
+         freeze b
+         power-off a
+         restore a
+         start a
+         run 11s",
+    );
+}
