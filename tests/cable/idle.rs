@@ -103,6 +103,11 @@ fn judge(role: &str, before: &Used, after: &Used, bare: f64, keepalive: u64) {
 
 /// Time on a processor of all threads, or of those with that name, in nanoseconds.
 pub fn cpu_ns(pid: i32, name: Option<&str>) -> u64 {
+    if name.is_none() {
+        // Also of threads that have ended: else their time would be missing from one reading to the next.
+        let time = nix::time::clock_getcpuclockid(nix::unistd::Pid::from_raw(pid)).and_then(|clock| clock.now());
+        return time.map_or(0, |time| Duration::from(time).as_nanos() as u64);
+    }
     of_threads(pid, name, "schedstat", |text| text.split(' ').next()?.parse().ok())
 }
 
