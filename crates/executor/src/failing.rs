@@ -59,8 +59,8 @@ impl Executor {
         over.iter().for_each(|(id, _)| self.touch(id));
     }
 
-    /// Nor does it know of a stop that failed before, and without that nobody turns this machine off (R-TAKE-8): it is tried at
-    /// once, and told if it fails again.
+    /// Tries every failed stop again at once that this record does not show: a machine is fenced only for a failure in the
+    /// record (R-TAKE-8).
     pub(crate) fn try_stops_anew(&mut self, record: &Record) {
         let has_failed = |it: &Local| it.trouble_reported && it.stop_retry_at > Timestamp::ZERO;
         let failed = self.resources.iter().filter(|(id, it)| has_failed(it) && self.knows_no_failed_stop(record, id));

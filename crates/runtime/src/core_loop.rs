@@ -31,7 +31,7 @@ use std::time::Duration;
 
 /// Packets looked at between two looks at the clock: 64 forged ones cost about 20 us.
 const PACKETS: usize = 64;
-/// The same at rest, where more are no heartbeats in their turn.
+/// The same at rest. More at once are a flood or a transfer, and go to the other thread.
 const PACKETS_AT_REST: usize = 16;
 /// Other news between two looks at the clock.
 const NEWS: usize = 64;
@@ -73,9 +73,9 @@ pub(crate) struct Loop {
     inputs: VecDeque<Input>,
     out: Vec<Output>,
     pace: Pace,
-    /// When something came last that is not slight; none: it has come at rest, and waits for the other thread.
+    /// When the last input came that is not slight. None: one has come to the resting thread, which must hand the loop over.
     stirred_at: Option<Timestamp>,
-    /// What waits so, in its order.
+    /// What waits for that handover, in order.
     put_off: VecDeque<News>,
     /// Whether more waits already than the last turn took.
     more: bool,

@@ -151,8 +151,8 @@ impl Cluster {
         }
     }
 
-    /// The same for a run that has not heard the other machine. Its disk may be an older copy, by which it would start what that
-    /// one still runs: only a reset ends more than addresses there.
+    /// How long a daemon that has not heard the other machine waits for that one's watchdog. Its own disk may be an older copy,
+    /// by which it would start what still runs there. The gate ends only addresses.
     pub(crate) fn unheard_is_reset_within(&self, other: &NodeName) -> Duration {
         let is_unheard = self.members.peer(other).is_some_and(|peer| peer.last_heartbeat.is_none());
         let has_more = |record: &Record| record.model.resources().any(|(_, spec)| spec.address().is_none());

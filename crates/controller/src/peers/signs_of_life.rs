@@ -53,8 +53,8 @@ impl Cluster {
         self.members.peers().find_map(|(name, _)| self.refused_words(now, name))
     }
 
-    /// Whether such a peer, or any while this node is deaf, may have gone on alone: no majority and no fence device keeps it
-    /// from that.
+    /// Whether a peer may have gone on alone unnoticed: its packets are refused or this node is deaf, and no majority and no
+    /// fence device keeps it from that.
     pub(crate) fn has_rival_unread(&self, now: Timestamp) -> bool {
         let is_unread = |name: &NodeName| self.members.refused_of(name, now).is_some_and(|refused| !refused.forged);
         let is_bound = self.has_leases() || self.config.cluster.fencing.is_configured();
