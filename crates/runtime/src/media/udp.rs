@@ -13,6 +13,7 @@ use nix::sys::socket::{
 use socket2::{Domain, InterfaceIndexOrAddress, Protocol, SockAddr, Socket, Type};
 use std::io::{self, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
+use std::num::NonZeroU32;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ const TRAFFIC_CLASS: u32 = 0xc0;
 const DRAINED: usize = 64;
 /// Packets of one burst follow each other more closely.
 const TOGETHER: Duration = Duration::from_millis(1);
+const NO_INTERFACE: Option<NonZeroU32> = NonZeroU32::new(i32::MAX as u32);
 
 pub(super) struct Udp {
     socket: Socket,
@@ -171,6 +173,14 @@ impl Udp {
             Some(libc::ENODEV | libc::EBADF | libc::ENXIO) => Err(Failure::Closed(text)),
             _ => Err(Failure::Passing(text)),
         }
+    }
+}
+
+impl Drop for Udp {
+    /// A child that is being started has a copy of the socket, which would keep the port from the next one. The kernel takes
+    /// any number for an interface, and a socket on one that does not exist is in nobody's way.
+    fn drop(&mut self) {
+        let _ = self.socket.bind_device_by_index_v4(NO_INTERFACE);
     }
 }
 

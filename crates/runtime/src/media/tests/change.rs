@@ -78,6 +78,8 @@ fn a_medium_that_cannot_be_opened_is_known_before_anything_changes() {
     let mut near = opened(&[]);
     let error = prepare(&[], &[bcast(1)]).err().unwrap();
     assert!(error.contains("port 694 on eth1 cannot be used") && error.contains("`ss -lnup`"), "{error}");
+    // Closing alone frees nothing while the child of another test has a copy.
+    socket2::SockRef::from(&taken).bind_device(Some(b"lo")).unwrap();
     drop(taken);
     let missing = Medium::Bcast { interface: eth(7), port: 694 };
     assert!(prepare(&[], &[missing]).unwrap().is_empty(), "it is opened when it comes");

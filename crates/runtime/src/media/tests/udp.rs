@@ -322,3 +322,19 @@ fn is_readable(media: &Media, socket: usize) -> bool {
     let mut sources = [PollFd::new(sources[socket], PollFlags::POLLIN)];
     poll(&mut sources, PollTimeout::ZERO).unwrap() == 1
 }
+
+/// A program that is being started has a copy of every descriptor until it runs.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn r_wire_7_a_port_is_free_once_it_is_closed_though_a_child_has_a_copy_of_its_socket() {
+    let peer = pair();
+    for (here, there) in [(bcast(0), bcast(0)), (mcast6(), mcast6())] {
+        let old = opened(std::slice::from_ref(&here));
+        let copy = old.sockets().next().unwrap().1.try_clone_to_owned().unwrap();
+        drop(old);
+        let mut near = opened(&[here]);
+        let mut far = peer.there(move || opened(&[there]));
+        carries(&mut far, 0, &mut near, b"to the new socket");
+        drop(copy);
+    }
+}
