@@ -209,6 +209,8 @@ impl Agreement {
             || cluster.hears_the_leader()
             || now.since(self.asked_at) < ASK_EVERY
             || !votes()
+            // It would take every turn from one that answers.
+            || self.channels.get(&heartbeat.from).is_some_and(Channel::is_stalled)
         {
             return;
         }

@@ -5,6 +5,7 @@ pub(crate) mod channels;
 pub(crate) mod election;
 pub(crate) mod message;
 pub(crate) mod persist_barrier;
+pub(crate) mod repeats;
 
 use hearth_types::{NodeName, Timestamp};
 use hearth_wire::Channel;

@@ -67,9 +67,10 @@ impl EpochState {
         self.split = None;
     }
 
-    pub(super) fn ask_to_join(&mut self, turn: &mut Turn<'_>, node: &NodeName) {
+    /// Asks the DC that this heartbeat names; its sender if that DC is not heard, or there is none.
+    pub(super) fn ask_to_join(&mut self, turn: &mut Turn<'_>, heartbeat: &Heartbeat) {
         // What this node ran must be known before it is let in: it has probed everything, or says what may run.
-        if !turn.resources.shadow_probed || turn.now.since(self.joined_at) < REPEAT {
+        if !turn.resources.shadow_probed || turn.cluster.is_bystander(heartbeat) {
             return;
         }
         // What the split cost is told with the request; a stop that hangs is not waited for.
@@ -82,7 +83,11 @@ impl EpochState {
                 self.tell_overlap(turn, &split.peer, overlap);
             }
         }
-        self.joined_at = turn.now;
+        let dc = heartbeat.dc.as_ref().filter(|dc| turn.cluster.is_many() && **dc != heartbeat.from);
+        let asked = dc.filter(|dc| turn.cluster.members.is_alive(dc)).unwrap_or(&heartbeat.from);
+        if !self.asked_to_join.take_turn(asked, turn.now) {
+            return;
+        }
         let may_run: Vec<ResourceId> = turn.resources.held();
         let join = Join {
             identity: turn.cluster.ledger.identity(),
@@ -92,23 +97,12 @@ impl EpochState {
             overlap_ms: self.overlap_to_tell.map(|span| span.as_millis() as u64),
             given_up: turn.cluster.ledger.given_up().to_vec(),
         };
-        let dc = turn
-            .cluster
-            .members
-            .peer(node)
-            .and_then(|peer| peer.last_heartbeat.as_ref())
-            .and_then(|claimed| claimed.dc.clone());
-        match dc.filter(|dc| turn.cluster.is_many() && dc != node) {
-            Some(dc) if turn.cluster.members.is_alive(&dc) => turn.cluster.ledger.ask_to_join(&dc, join),
-            Some(_) => {
-                let message = Box::new(PeerMessage::Ledger(Box::new(LedgerMessage::Join(join))));
-                turn.agreement.send_to(
-                    turn.cluster,
-                    node,
-                    &PeerMessage::Relay { origin: turn.cluster.local.clone(), message },
-                );
-            }
-            None => turn.cluster.ledger.ask_to_join(node, join),
+        if dc.is_some_and(|dc| dc != asked) {
+            let message = Box::new(PeerMessage::Ledger(Box::new(LedgerMessage::Join(join))));
+            let relay = PeerMessage::Relay { origin: turn.cluster.local.clone(), message };
+            turn.agreement.send_to(turn.cluster, asked, &relay);
+        } else {
+            turn.cluster.ledger.ask_to_join(asked, join);
         }
     }
 
@@ -222,5 +216,17 @@ impl EpochState {
             self.handed.insert(heartbeat.from.clone(), now);
             cluster.ledger.offer_membership(&heartbeat.from);
         }
+    }
+}
+
+impl Cluster {
+    /// Whether the sender has no vote and knows of no DC, while a voter of its epoch is heard: it can let nobody in.
+    fn is_bystander(&self, heartbeat: &Heartbeat) -> bool {
+        let is_heard = |voter: &NodeName| {
+            let said =
+                self.members.peer(voter).filter(|peer| peer.is_alive()).and_then(|it| it.last_heartbeat.as_ref());
+            said.is_some_and(|said| said.epoch == heartbeat.epoch)
+        };
+        heartbeat.dc.is_none() && !heartbeat.voters.contains(&heartbeat.from) && heartbeat.voters.iter().any(is_heard)
     }
 }

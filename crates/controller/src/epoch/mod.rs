@@ -21,6 +21,7 @@ pub(crate) mod rights;
 mod split_brain;
 
 use crate::agreement::Agreement;
+use crate::agreement::repeats::Repeats;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::epoch::address_probe::Ask;
@@ -94,9 +95,13 @@ pub(crate) struct EpochState {
     /// What this node waits for before it goes on.
     #[serde(default)]
     pub waiting: Option<Waiting>,
-    joined_at: Timestamp,
+    /// Who was asked to let this node in.
+    #[serde(default)]
+    asked_to_join: Repeats,
     pub invited_at: Timestamp,
-    offered_at: Timestamp,
+    /// Voters that were offered an epoch that they had missed.
+    #[serde(default)]
+    offered: Repeats,
     /// Nodes that take part without a vote, and when they were last handed the record of a new epoch.
     pub handed: BTreeMap<NodeName, Timestamp>,
     /// Since when an epoch is heard of that follows ours, and in which this node does not vote.

@@ -4,6 +4,7 @@
 use crate::Severity;
 use crate::agreement::REPEAT;
 use crate::agreement::message::PeerMessage;
+use crate::agreement::repeats::Repeats;
 use crate::cluster::{Cluster, Shutdown};
 use crate::effects::alert::AlertKind;
 use crate::epoch::join::SPLIT_TOLD_WITHIN;
@@ -148,7 +149,7 @@ impl EpochState {
         let is_stuck = |it: &Shutdown| !it.finished && turn.now.since(it.since) >= SPLIT_TOLD_WITHIN;
         let stays = turn.cluster.shutdown.as_ref().is_none_or(is_stuck);
         if heartbeat.epoch.is_some() && turn.cluster.ledger.has_no_epoch() && stays {
-            self.ask_to_join(turn, &heartbeat.from);
+            self.ask_to_join(turn, heartbeat);
         }
     }
 
@@ -181,8 +182,7 @@ impl EpochState {
     fn meet_behind(&mut self, turn: &mut Turn<'_>, heartbeat: &Heartbeat) {
         let record = turn.cluster.ledger.record();
         let votes = record.is_some_and(|record| record.voters.iter().any(|voter| voter.name == heartbeat.from));
-        if votes && turn.now.since(self.offered_at) >= REPEAT {
-            self.offered_at = turn.now;
+        if votes && self.offered.take_turn(&heartbeat.from, turn.now) {
             turn.cluster.ledger.offer(&heartbeat.from);
         }
         self.hand_over(turn.cluster, turn.now, heartbeat);
@@ -363,7 +363,7 @@ impl EpochState {
         turn.cluster.pending_record = None;
         self.rival = None;
         self.ahead_since = None;
-        self.joined_at = Timestamp::ZERO;
+        self.asked_to_join = Repeats::default();
         turn.resources.shadow_probed = false;
         turn.fx.record_changed = true;
     }

@@ -279,3 +279,35 @@ fn questions_pile_up_before_a_voter_whose_disk_hangs_and_each_is_answered_with_t
          run 18018572us",
     );
 }
+
+#[test]
+fn a_node_asks_only_one_without_a_vote_to_let_it_in_since_that_one_beats_first() {
+    // R-JOIN-3
+    must_be_well(
+        6_900_012_199,
+        "start a
+         run 7540us
+         start b
+         run 74318us
+         start c
+         run 176989us
+         start d
+         run 258318us
+         start e
+         run 172326us
+         start f
+         run 220689us
+         start g
+         run 80603us
+         start h
+         run 228984us
+         start i
+         run 45572us
+         split b c d e
+         run 772557us
+         power-off e
+         power-cycle d
+         disk b hangs
+         run 2108487us",
+    );
+}
