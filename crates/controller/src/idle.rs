@@ -12,8 +12,9 @@ use hearth_cib::{MemberState, Record, VOTERS_MAX};
 use hearth_types::{NodeName, Timestamp};
 use hearth_wire::{Heartbeat, Message};
 
-/// So many groups are planned within a few tenths of a millisecond.
+/// So many groups, of so many resources in all, are planned within a few tenths of a millisecond.
 const FEW_GROUPS: usize = 8;
+const FEW_RESOURCES: usize = 32;
 /// Bytes of a packet that holds no more than voters say to each other at rest.
 const BALLOT_MAX: u32 = 400;
 
@@ -56,7 +57,9 @@ impl Cluster {
     /// Whether a node that rests has little to do with that input; `due`: what time brings next.
     pub(crate) fn is_slight(&self, now: Timestamp, input: &Input, due: TimerKind) -> bool {
         let has_stood_still = now.since(self.next_keepalive_at) > self.config.cluster.timing.keepalive / 2;
-        let is_small = || self.record().is_some_and(|record| record.model.groups.len() <= FEW_GROUPS);
+        let are_few =
+            |it: &Record| it.model.groups.len() <= FEW_GROUPS && it.model.resources().nth(FEW_RESOURCES).is_none();
+        let is_small = || self.record().is_some_and(are_few);
         match input {
             _ if has_stood_still => false,
             Input::Packet { message: Message::Heartbeat(heartbeat), .. } => {

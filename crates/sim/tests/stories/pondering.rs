@@ -88,3 +88,19 @@ fn a_heartbeat_that_a_repetition_has_overtaken_stays_here_and_a_new_one_follows(
     assert_eq!((next.number.0, next.sequence), (first.number.0 + 4, first.sequence + 4));
     assert!(repeater.lets_pass(at(431), &timing, 5, &next));
 }
+
+/// Harm: the thread that beats goes through hundreds of resources, because they stand in a few groups.
+#[test]
+fn what_may_bring_news_is_slight_only_among_few_groups_and_few_resources() {
+    for (groups, each, is_slight) in [(1, 1, true), (8, 4, true), (9, 1, false), (1, 33, false)] {
+        let members = |of: usize| (0..each).map(|number| address(&format!("10.1.{of}.{}", number + 1))).collect();
+        let mut cluster = Cluster::new(2, (0..groups).map(|of| group(&["a"], members(of))).collect());
+        cluster.start_all();
+        cluster.run(ms(20_000));
+        let machine = &cluster.site.machines[A];
+        let (controller, now) = (machine.controller.as_ref().unwrap(), machine.clock.local(cluster.site.now));
+        let answer = Input::PingAnswered { target: "router".into(), sent_at: now, from: None };
+        assert_eq!(controller.is_slight(now, &answer), is_slight, "{groups} groups of {each}");
+        assert!(!controller.is_slight(now, &Input::Listening(false)));
+    }
+}
