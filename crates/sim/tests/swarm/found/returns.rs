@@ -226,7 +226,8 @@ fn a_new_daemon_that_does_not_know_of_the_armed_watchdog_lets_it_reset_the_machi
 #[test]
 fn a_stop_that_failed_before_its_node_was_let_in_is_never_fenced() {
     // R-TAKE-8
-    must_be_well(
+    must_suffer_from(
+        (Mutant::BlocksUnstopped, &["unstopped"]),
         6_200_013_173,
         "start a
          start b
@@ -241,7 +242,8 @@ fn a_stop_that_failed_before_its_node_was_let_in_is_never_fenced() {
 #[test]
 fn a_clear_that_comes_before_anything_has_stopped_ends_fencing_for_good() {
     // R-TAKE-8
-    must_be_well(
+    must_suffer_from(
+        (Mutant::BlocksUnstopped, &["unstopped"]),
         6_200_013_173,
         "start a
          start b
