@@ -56,7 +56,7 @@ impl EpochState {
         Rights {
             keep: keep || lease.is_undecided(cluster, now),
             start,
-            only_again: cluster.has_rival_unread(now),
+            only_again: cluster.may_have_unheard_rival(now),
             not_after,
         }
     }

@@ -55,7 +55,7 @@ impl Cluster {
 
     /// Whether a peer may have gone on alone unnoticed: its packets are refused or this node is deaf, and no majority and no
     /// fence device keeps it from that.
-    pub(crate) fn has_rival_unread(&self, now: Timestamp) -> bool {
+    pub(crate) fn may_have_unheard_rival(&self, now: Timestamp) -> bool {
         let is_unread = |name: &NodeName| self.members.refused_of(name, now).is_some_and(|refused| !refused.forged);
         let is_bound = self.has_leases() || self.config.cluster.fencing.is_configured();
         let is_off = || self.ledger.is_sole() && self.record().is_some_and(|it| it.permit == Some(PermitKind::Fenced));

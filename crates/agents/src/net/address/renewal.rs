@@ -69,7 +69,7 @@ impl AddressAgent {
         ends.sort_unstable();
         let mut queue = self.renewed.lock().unwrap_or_else(PoisonError::into_inner);
         self.renew_due(
-            queue.insert(Queue { ends: ends.into(), changes, margin: enough / 2 }),
+            queue.insert(Queue { ends: ends.into(), changes, margin: Duration::ZERO }),
             lifetime,
             enough,
             not_after,
