@@ -356,12 +356,13 @@ pub enum Output {
         /// Address resources.
         resources: Vec<hearth_types::ResourceSpec>,
     },
-    /// Ask the wire for these addresses, every 20 ms, until told otherwise; the complete set (R-TAKE-6).
+    /// Ask the wire for these addresses, every 20 ms, until told otherwise; the complete set (R-TAKE-6). Overtakes
+    /// Persist, and so the `Guard` that names them.
     AskWire {
         /// Addresses.
         resources: Vec<ResourceId>,
     },
-    /// Ask the peer's own addresses by ARP, ND and ICMP, every 20 ms, until told otherwise; the complete set.
+    /// Ask the peer's own addresses by ARP, ND and ICMP, every 20 ms, until told otherwise; the complete set. Overtakes Persist.
     ProbePeer {
         /// Peers with the addresses that ha.cf names for them.
         nodes: BTreeMap<NodeName, Vec<std::net::IpAddr>>,

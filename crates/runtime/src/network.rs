@@ -88,6 +88,10 @@ impl Network {
         self.addresses = resources.iter().filter_map(address).collect();
         self.homes.retain(|id, _| self.addresses.contains_key(id));
         self.look_for_homes();
+        // The question may have come first.
+        if !self.asked.is_empty() {
+            self.question();
+        }
     }
 
     /// The complete set of addresses to ask the wire for, and how often.

@@ -99,6 +99,8 @@ pub enum Mutant {
     HidesFullDisk,
     /// What a disk that hung has held back is started, whatever has become of its owner.
     StartsWhatWasHeldBack,
+    /// While a write is under way nobody is asked whether it is there.
+    AsksBehindWrites,
     /// The status of a script counts whatever its own start and stop have shown.
     BelievesStatus,
     /// Whatever is said to be in maintenance is looked after as before.

@@ -110,7 +110,7 @@ fn repeats(output: &Output, held: &Output) -> bool {
 
 /// Heartbeats and the gate do not depend on the disk, and neither does an answer that only tells what is, or that nothing
 /// will be done: the daemon answers at all times. An answer that something is done waits. That the disk fails or is slow is
-/// told by no other way.
+/// told by no other way. A question that waited would be taken for one that nobody has answered.
 pub fn overtakes(output: &Output) -> bool {
     let tells = |reply: &Reply| {
         let answer = matches!(reply, Reply::Status { .. } | Reply::Timeline { .. } | Reply::Why { .. });
@@ -131,6 +131,8 @@ pub fn overtakes(output: &Output) -> bool {
             | Output::VolatileLease { .. }
             | Output::PetWatchdog { .. }
             | Output::ResetSelf { .. }
+            | Output::AskWire { .. }
+            | Output::ProbePeer { .. }
             | Output::Plan { .. }
             | Output::ReplyLater { .. }
             | Output::Slot { .. }

@@ -49,8 +49,9 @@ impl World {
             recorder.ordered(node, &out);
         }
         self.inputs += 1;
-        let eventful = !(beats && out.iter().all(overtakes));
-        if eventful && !(looked && out.iter().all(|output| overtakes(output) || looks(output))) {
+        let is_usual = |output: &Output| overtakes(output) && !is_question(output);
+        let eventful = !(beats && out.iter().all(is_usual));
+        if eventful && !(looked && out.iter().all(|output| is_usual(output) || looks(output))) {
             self.stirred_at = self.site.now;
         }
         if let Some(moments) = self.moments.as_mut().filter(|known| eventful && known.last() != Some(&self.site.now)) {
@@ -98,6 +99,8 @@ impl World {
             self.write_next(node);
         } else if machine.held.is_empty() {
             self.execute(node, output);
+        } else if is_question(&output) && self.site.mutant == Some(Mutant::AsksBehindWrites) {
+            // To a disk that hangs it is as good as never.
         } else if let Some(output) = machine.held.offer(output) {
             self.execute(node, output);
         }
@@ -162,4 +165,8 @@ fn is_beat(input: &Input) -> bool {
 /// An order to look at what runs.
 fn looks(output: &Output) -> bool {
     matches!(output, Output::StartOp(request) if matches!(request.action, OpAction::Probe | OpAction::Monitor))
+}
+
+fn is_question(output: &Output) -> bool {
+    matches!(output, Output::AskWire { .. } | Output::ProbePeer { .. })
 }

@@ -150,3 +150,25 @@ fn a_deaf_node_takes_what_it_once_failed_to_start_when_that_failure_is_forgotten
          run 10059227us",
     );
 }
+
+#[test]
+fn a_question_that_waits_for_a_disk_that_hangs_counts_as_unanswered() {
+    // R-LEDGER-3
+    must_rest_on(
+        Mutant::AsksBehindWrites,
+        7_000_043_263,
+        "start a
+         start b
+         run 100000us
+         kill a
+         start a
+         run 45356us
+         disk a hangs
+         run 466289us
+         disk a fast
+         wrong-key b on
+         kill b
+         start b
+         run 5320182us",
+    );
+}
