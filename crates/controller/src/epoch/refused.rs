@@ -15,6 +15,14 @@ impl EpochState {
         (current == Some(join.incarnation)).then_some(join)
     }
 
+    /// A node has told another DC that it runs nothing: what it said here before is not put into the record after that. If it
+    /// was said since, it is said again.
+    pub(crate) fn forget_older_word(&mut self, entry: &Entry) {
+        if let Entry::Resigned { node, .. } = entry {
+            self.joins.retain(|name, join| name != node || join.may_run.is_empty());
+        }
+    }
+
     /// Whether a refused peer has said what runs there, and the record knows it.
     pub(crate) fn refused_has_spoken(&self, cluster: &Cluster, name: &NodeName) -> bool {
         let Some((record, join)) = cluster.record().zip(self.word_of_refused(cluster, name)) else { return false };

@@ -48,6 +48,7 @@ impl Node {
                     if newest.is_some_and(|change| change.index == index) {
                         self.requests.note_record_change(now, index);
                     }
+                    self.epoch.forget_older_word(&entry);
                     self.dc.note_applied(&self.cluster, &mut self.fx, now, &entry, rejection);
                 }
                 LedgerOut::EpochBegan { epoch, voters } => {

@@ -311,3 +311,29 @@ fn a_node_asks_only_one_without_a_vote_to_let_it_in_since_that_one_beats_first()
          run 2108487us",
     );
 }
+
+#[test]
+fn the_next_dc_brings_back_what_a_refused_node_said_before_it_had_stopped() {
+    // R-WIRE-6
+    must_be_well(
+        7_100_355_589,
+        "package a 2
+         start a
+         start b
+         start c
+         power-cycle a
+         run 1495719us
+         kill b
+         run 1196045us
+         package c 1
+         kill c
+         run 15000us
+         start c
+         run 349221us
+         cut c b 0
+         cut c b 1
+         kill a
+         start a
+         run 266998us",
+    );
+}
