@@ -32,6 +32,8 @@ pub struct Excuse {
     pub lied_about: BTreeSet<ResourceId>,
     /// Machines of which a fence device said that they are off, and they are not.
     lies: BTreeMap<usize, Lie>,
+    /// Machines that their hypervisor has paused in this episode.
+    paused: BTreeSet<usize>,
     /// Somebody lost what it had promised, or was given a program that cannot read it.
     pub forgot: bool,
     /// Two machines said what one had promised: neither has all of it.
@@ -114,7 +116,8 @@ impl Excuse {
     }
 
     /// A guest was stopped with its clocks: nothing in it could know.
-    pub(crate) fn pause(&mut self) {
+    pub(crate) fn pause(&mut self, node: usize) {
+        self.paused.insert(node);
         if !self.addresses {
             self.episode += 1;
         }
@@ -256,12 +259,20 @@ fn calm(excuse: &mut Excuse, site: &Site) {
         return;
     }
     let since = *excuse.calm_since.get_or_insert(now);
-    if site.doubles() {
+    if site.doubles() || excuse.paused.iter().any(|node| runs_what_was_cleared(excuse, site, *node)) {
         excuse.calm_since = None;
     } else if now.since(since) > ms(100) {
         excuse.addresses = false;
         excuse.scripts = false;
+        excuse.paused.clear();
     }
+}
+
+/// Whether a guest that was paused still runs what a record has taken for ended by the time that passed (R-LEASE-9).
+fn runs_what_was_cleared(excuse: &Excuse, site: &Site, node: usize) -> bool {
+    let records = || site.machines.iter().filter_map(|machine| machine.controller.as_ref()?.record());
+    let is_cleared = |id: &ResourceId| records().any(|record| record.flag(id, &site.layout.names[node]).is_none());
+    site.machines[node].kernel.running.keys().any(|id| !excuse.excuses(id) && is_cleared(id))
 }
 
 /// All powered machines run, hear each other and state one epoch of more than one voter.

@@ -255,3 +255,22 @@ fn an_address_that_answers_in_a_split_is_put_back_after_a_look_that_failed() {
          run 2266210us",
     );
 }
+
+#[test]
+fn a_guest_that_was_paused_beyond_its_watchdog_has_not_told_yet_what_it_still_runs() {
+    // R-LEASE-9
+    must_be_well(
+        7_200_039_604,
+        "start a
+         start b
+         start c
+         run 156250us
+         pause b
+         run 13854241us
+         stop a
+         run 870691us
+         resume b
+         kill b
+         kill c",
+    );
+}
