@@ -57,6 +57,8 @@ pub struct Disk {
     pub ended: bool,
     /// What somebody saved, to put it back later.
     pub backup: Option<(Option<String>, Vec<String>)>,
+    /// It was put back, and its machine has been in no other epoch since.
+    pub is_copy: bool,
 }
 
 impl Default for Disk {
@@ -74,6 +76,7 @@ impl Default for Disk {
             hung_until: Timestamp::ZERO,
             ended: false,
             backup: None,
+            is_copy: false,
         }
     }
 }

@@ -1,8 +1,10 @@
 //! When the protocol itself permits two owners (section 8, 1): a full split under `unfenced` or `tiebreaker` ping, a
-//! guest that its hypervisor paused, a fence device that lies, something started by hand.  Everything else is a fault.
+//! guest that its hypervisor paused, a copy of a disk from a time alone, a fence device that lies, something started by
+//! hand. Everything else is a fault.
 
 use crate::layout::ms;
 use crate::site::Site;
+use hearth_controller::Output;
 use hearth_types::{EpochName, Incarnation, MessageNumber, ResourceId, Timestamp};
 use hearth_wire::Heartbeat;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,8 +34,8 @@ pub struct Excuse {
     pub lied_about: BTreeSet<ResourceId>,
     /// Machines of which a fence device said that they are off, and they are not.
     lies: BTreeMap<usize, Lie>,
-    /// Machines that their hypervisor has paused in this episode.
-    paused: BTreeSet<usize>,
+    /// Machines of which a record may say in this episode that they run nothing, though they do.
+    overlooked: BTreeSet<usize>,
     /// Somebody lost what it had promised, or was given a program that cannot read it.
     pub forgot: bool,
     /// Two machines said what one had promised: neither has all of it.
@@ -115,15 +117,29 @@ impl Excuse {
         }
     }
 
-    /// A guest was stopped with its clocks: nothing in it could know.
-    pub(crate) fn pause(&mut self, node: usize) {
-        self.paused.insert(node);
+    /// Nobody can know that this machine still runs something: as of a guest that was stopped with its clocks.
+    pub(crate) fn overlooks(&mut self, node: usize) {
+        self.overlooked.insert(node);
         if !self.addresses {
             self.episode += 1;
         }
         self.addresses = true;
         self.scripts = true;
         self.whole = false;
+    }
+}
+
+/// Before these orders are carried out: where one of two goes on alone as before, by a copy of its disk, only a tiebreaker or
+/// the other daemon could tell.
+pub(crate) fn resumes_by_copy(site: &mut Site, node: usize, orders: &[Output]) {
+    let resumes = |order: &Output| matches!(order, Output::Event(event) if event.name == "resumed-alone");
+    let by_copy = site.machines[node].disk.is_copy && orders.iter().any(resumes);
+    if !by_copy || !site.is_pair() || site.layout.tiebreaker || site.layout.tiebreaker_disk {
+        return;
+    }
+    let Some(other) = [1, 0].get(node).copied() else { return };
+    if site.machines[other].powered && !(site.machines[other].awake() && site.together(node, other)) {
+        site.excuse.overlooks(other);
     }
 }
 
@@ -259,16 +275,16 @@ fn calm(excuse: &mut Excuse, site: &Site) {
         return;
     }
     let since = *excuse.calm_since.get_or_insert(now);
-    if site.doubles() || excuse.paused.iter().any(|node| runs_what_was_cleared(excuse, site, *node)) {
+    if site.doubles() || excuse.overlooked.iter().any(|node| runs_what_was_cleared(excuse, site, *node)) {
         excuse.calm_since = None;
     } else if now.since(since) > ms(100) {
         excuse.addresses = false;
         excuse.scripts = false;
-        excuse.paused.clear();
+        excuse.overlooked.clear();
     }
 }
 
-/// Whether a guest that was paused still runs what a record has taken for ended by the time that passed (R-LEASE-9).
+/// Whether a machine still runs what some record takes for ended there.
 fn runs_what_was_cleared(excuse: &Excuse, site: &Site, node: usize) -> bool {
     let records = || site.machines.iter().filter_map(|machine| machine.controller.as_ref()?.record());
     let is_cleared = |id: &ResourceId| records().any(|record| record.flag(id, &site.layout.names[node]).is_none());

@@ -138,6 +138,7 @@ impl World {
         if self.site.mutant == Some(Mutant::TrustsEachTime) && event.name == "node-left-out" {
             self.release(node, &event.subject, ms(1));
         }
+        self.site.machines[node].disk.is_copy &= event.name != "epoch-began";
         let machine = &self.site.machines[node];
         let told = crate::machine::Told { at: self.site.now, run: machine.run, event };
         self.see(&Seen::Event { node, event: &told.event });

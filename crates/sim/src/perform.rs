@@ -213,7 +213,7 @@ impl World {
         let Some((state, log)) = self.site.machines[node].disk.backup.clone() else { return };
         self.kill(node);
         let disk = &mut self.site.machines[node].disk;
-        (disk.state, disk.log) = (state, log);
+        (disk.state, disk.log, disk.is_copy) = (state, log, true);
     }
 
     fn carrier(&mut self, node: usize, link: usize, up: bool) {

@@ -232,7 +232,7 @@ impl World {
         if machine.powered && machine.paused.is_none() {
             machine.paused = Some(now);
             machine.ask_deadline();
-            self.site.excuse.pause(node);
+            self.site.excuse.overlooks(node);
         }
     }
 

@@ -49,6 +49,7 @@ impl World {
             recorder.ordered(node, &out);
         }
         self.inputs += 1;
+        crate::excuse::resumes_by_copy(&mut self.site, node, &out);
         let is_usual = |output: &Output| overtakes(output) && !is_question(output);
         let eventful = !(beats && out.iter().all(is_usual));
         if eventful && !(looked && out.iter().all(|output| is_usual(output) || looks(output))) {

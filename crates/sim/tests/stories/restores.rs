@@ -1,8 +1,8 @@
-//! What nobody can recognise of a disk that was put back among three (R-LEDGER-3): nobody who knows of more is
-//! heard, and the two who are there have what two would have who must go on.
+//! What nobody can recognise of a disk that was put back (R-LEDGER-3): nobody who knows of more is heard, and those who are
+//! there have what they would have where they must go on.
 
 use hearth_sim::check::Complaint;
-use hearth_sim::layout::{Layout, LinkKind, address, group, ms};
+use hearth_sim::layout::{Layout, LinkKind, address, group, ms, script};
 use hearth_sim::{Act, World};
 
 const A: usize = 0;
@@ -80,4 +80,40 @@ fn what_was_decided_is_undone_though_the_one_who_knows_came_within_warntime() {
     assert_eq!(checkers(&world.complaints), [""; 0], "{:?}", world.complaints);
     let rolled_back = |told: &hearth_sim::machine::Told| told.event.name == "state-rolled-back";
     assert!(world.site.machines[A].events.iter().any(rolled_back), "a was told");
+}
+
+/// b has fenced a, and runs alone. Then a is back and takes `db` again, or not. Its machine is up without a daemon when b boots,
+/// with the disk of its time alone.
+fn boots_as_it_was_alone(was_back: bool) -> (World, Left) {
+    let mut layout = Layout::new(2);
+    layout.stonith = true;
+    layout.variants = vec![vec![group(&["a"], vec![script("db")])]];
+    let mut world = World::new(layout, 1, None);
+    (A..=B).for_each(|node| world.act(&Act::Start(node)));
+    world.run(ms(3000));
+    world.act(&Act::PowerOff(A));
+    assert!(world.run_until(world.site.now + ms(5000), |site| site.running_on(&"db".into()) == [B]));
+    world.run(ms(500));
+    world.act(&Act::Backup(B));
+    if was_back {
+        world.act(&Act::Start(A));
+        world.run(ms(3000));
+        world.act(&Act::Takeover(A));
+        world.run(ms(1000));
+    }
+    [Act::PowerOff(B), Act::Start(A), Act::Kill(A), Act::Restore(B)].iter().for_each(|act| world.act(act));
+    let machine = &world.site.machines[B];
+    let left = (machine.disk.state.clone(), machine.disk.log.clone(), machine.volatile.clone());
+    world.act(&Act::Start(B));
+    world.run(ms(2000));
+    (world, left)
+}
+
+/// Why section 8, 1 has that exception: b has and hears the same in both histories, and in one of them nobody else serves.
+#[test]
+fn one_of_two_could_not_boot_alone_if_it_waited_for_a_peer_that_may_have_come_back() {
+    let ((forgot, left), (stayed_alone, same)) = (boots_as_it_was_alone(true), boots_as_it_was_alone(false));
+    assert_eq!(left, same);
+    assert_eq!(stayed_alone.site.running_on(&"db".into()), [B]);
+    assert_eq!(forgot.site.running_on(&"db".into()), [A, B]);
 }

@@ -274,3 +274,24 @@ fn a_guest_that_was_paused_beyond_its_watchdog_has_not_told_yet_what_it_still_ru
          kill c",
     );
 }
+
+#[test]
+fn a_copy_from_a_time_alone_is_put_back_beside_a_peer_without_a_daemon() {
+    // R-MEM-8
+    must_be_well(
+        7_200_115_263,
+        "start a
+         start b
+         run 86370us
+         split b
+         run 667467us
+         backup b
+         heal
+         run 1215897us
+         kill a
+         power-off b
+         restore b
+         start b
+         run 860918us",
+    );
+}
