@@ -48,7 +48,11 @@ impl Checker for Isolated {
             let kernel = &site.machines[node].kernel;
             let open = |id: &ResourceId| kernel.open_until(id, site.layout.gate) > site.now;
             let mut addresses = kernel.running.values().filter(|active| active.spec.address().is_some());
-            let held = addresses.find(|active| open(&active.spec.id));
+            // What somebody has set by hand, and the agreed files do not name, is none of the daemon's business.
+            let record = site.machines[node].controller.as_ref().and_then(|it| it.record());
+            let is_foreign =
+                |id: &ResourceId| site.excuse.excuses(id) && record.is_some_and(|it| it.model.resource(id).is_none());
+            let held = addresses.find(|active| open(&active.spec.id) && !is_foreign(&active.spec.id));
             self.judge_watchdog(site, node, since, until, blame);
             if let Some(active) = held.filter(|_| until > limit) {
                 let (name, id) = (site.name(node), &active.spec.id);

@@ -295,3 +295,23 @@ fn a_copy_from_a_time_alone_is_put_back_beside_a_peer_without_a_daemon() {
          run 860918us",
     );
 }
+
+#[test]
+fn an_address_that_was_taken_out_of_the_files_is_set_by_hand_on_a_node_without_a_carrier() {
+    // R-MEM-7
+    must_be_well(
+        7_200_173_781,
+        "start b
+         power-cycle a
+         run 933079us
+         split a
+         run 485113us
+         pull a 0
+         pull a 1
+         run 203597us
+         reload a 2
+         run 12121us
+         by-hand a 10.0.0.51
+         run 378484us",
+    );
+}
