@@ -65,7 +65,10 @@ impl Checker for Quarantine {
                 if matches!(outcome, OpOutcome::Failed { code: Some(_), .. } | OpOutcome::TimedOut { .. }) {
                     let key = (*node, op.spec.id.clone());
                     self.ever.insert(key.clone());
-                    self.failed.entry(key).or_default().push(site.now);
+                    // How a start of the daemon before has ended nobody is told.
+                    if op.run == site.machines[*node].run {
+                        self.failed.entry(key).or_default().push(site.now);
+                    }
                 }
             }
             _ => {}

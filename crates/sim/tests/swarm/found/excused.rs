@@ -315,3 +315,21 @@ fn an_address_that_was_taken_out_of_the_files_is_set_by_hand_on_a_node_without_a
          run 378484us",
     );
 }
+
+#[test]
+fn a_start_that_times_out_behind_its_daemon_is_a_failure_that_nobody_could_count() {
+    // R-TAKE-8
+    must_be_well(
+        7_300_199_931,
+        "start b
+         run 536687us
+         agent a web hangs at start
+         run 1018794us
+         start a
+         run 406717us
+         kill a
+         run 102782us
+         pause a
+         run 702920us",
+    );
+}
