@@ -357,7 +357,7 @@ pub enum Output {
         resources: Vec<hearth_types::ResourceSpec>,
     },
     /// Ask the wire for these addresses, every 20 ms, until told otherwise; the complete set (R-TAKE-6). Overtakes
-    /// Persist, and so the `Guard` that names them.
+    /// Persist, so it may come before the `Guard` that names them.
     AskWire {
         /// Addresses.
         resources: Vec<ResourceId>,

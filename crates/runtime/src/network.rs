@@ -88,7 +88,7 @@ impl Network {
         self.addresses = resources.iter().filter_map(address).collect();
         self.homes.retain(|id, _| self.addresses.contains_key(id));
         self.look_for_homes();
-        // The question may have come first.
+        // `ask` may have named these addresses before they were known here.
         if !self.asked.is_empty() {
             self.question();
         }

@@ -117,7 +117,7 @@ impl Excuse {
         }
     }
 
-    /// Nobody can know that this machine still runs something: as of a guest that was stopped with its clocks.
+    /// Excuses two owners: nobody can know that this machine still runs something, such as a paused guest.
     pub(crate) fn overlooks(&mut self, node: usize) {
         self.overlooked.insert(node);
         if !self.addresses {
@@ -129,8 +129,8 @@ impl Excuse {
     }
 }
 
-/// Before these orders are carried out: where one of two goes on alone as before, by a copy of its disk, only a tiebreaker or
-/// the other daemon could tell.
+/// Excuses one of two that resumes alone from a restored disk, where neither a tiebreaker nor the other daemon can stop it.
+/// To be called before the orders are carried out.
 pub(crate) fn resumes_by_copy(site: &mut Site, node: usize, orders: &[Output]) {
     let resumes = |order: &Output| matches!(order, Output::Event(event) if event.name == "resumed-alone");
     let by_copy = site.machines[node].disk.is_copy && orders.iter().any(resumes);

@@ -209,7 +209,7 @@ impl Agreement {
             || cluster.hears_the_leader()
             || now.since(self.asked_at) < ASK_EVERY
             || !votes()
-            // It would take every turn from one that answers.
+            // A voter that does not answer must not use up the turn of one that does.
             || self.channels.get(&heartbeat.from).is_some_and(Channel::is_stalled)
         {
             return;

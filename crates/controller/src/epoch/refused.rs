@@ -15,8 +15,8 @@ impl EpochState {
         (current == Some(join.incarnation)).then_some(join)
     }
 
-    /// A node has told another DC that it runs nothing: what it said here before is not put into the record after that. If it
-    /// was said since, it is said again.
+    /// Once the record says that a node runs nothing, its older request must not bring resources back into it. A node that
+    /// still runs something repeats its request.
     pub(crate) fn forget_older_word(&mut self, entry: &Entry) {
         if let Entry::Resigned { node, .. } = entry {
             self.joins.retain(|name, join| name != node || join.may_run.is_empty());

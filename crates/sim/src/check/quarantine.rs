@@ -65,7 +65,7 @@ impl Checker for Quarantine {
                 if matches!(outcome, OpOutcome::Failed { code: Some(_), .. } | OpOutcome::TimedOut { .. }) {
                     let key = (*node, op.spec.id.clone());
                     self.ever.insert(key.clone());
-                    // How a start of the daemon before has ended nobody is told.
+                    // A new daemon is not told how a start of the old one has ended.
                     if op.run == site.machines[*node].run {
                         self.failed.entry(key).or_default().push(site.now);
                     }

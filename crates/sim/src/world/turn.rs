@@ -101,7 +101,7 @@ impl World {
         } else if machine.held.is_empty() {
             self.execute(node, output);
         } else if is_question(&output) && self.site.mutant == Some(Mutant::AsksBehindWrites) {
-            // To a disk that hangs it is as good as never.
+            // Dropped: behind a disk that hangs it would not be asked either.
         } else if let Some(output) = machine.held.offer(output) {
             self.execute(node, output);
         }
