@@ -6,12 +6,13 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
-use hearth_types::LinkId;
+use hearth_types::{LinkId, NodeName};
 use serde::{Deserialize, Serialize};
 
 use crate::key::{Crc32, KeyState, Method};
 use crate::message::Message;
 use crate::second::SecondMessage;
+use crate::template::{Numbers, Template};
 use crate::{NEWEST_VERSION, OLDEST_VERSION};
 
 /// First bytes of each packet. Not ASCII at the start, so that no text protocol makes it by accident.
@@ -33,7 +34,7 @@ pub const MAX_PAYLOAD: usize = MAX_PACKET - HEADER_LENGTH - LONGEST_TAG;
 /// Bytes by which a name is known again that is not written out.
 const MARK_LENGTH: usize = 4;
 /// The version whose heartbeats write every name out.
-const FIRST: u8 = 1;
+pub(crate) const FIRST: u8 = 1;
 const VERSION_AT: usize = 4;
 const KEY_AT: usize = 5;
 const LINK_AT: usize = 6;
@@ -160,6 +161,16 @@ pub(crate) fn mark(name: &str) -> [u8; MARK_LENGTH] {
     crc.value().to_be_bytes()
 }
 
+/// Appends a message in the form of that wire version. Writing to a vector cannot fail, and no field of a message has an
+/// encoder that can.
+pub(crate) fn encode(version: u8, message: &Message, out: &mut Vec<u8>) -> bool {
+    match message {
+        Message::Heartbeat(heartbeat) if version > FIRST => minicbor::encode(SecondMessage::from(&**heartbeat), out),
+        message => minicbor::encode(message, out),
+    }
+    .is_ok()
+}
+
 /// What lets a daemon speak a newer version than `newest`.
 fn way_to_newer(newest: u8) -> &'static str {
     if newest < NEWEST_VERSION { "take `wire_version` out of ha.cf on this node" } else { "upgrade this node" }
@@ -250,32 +261,44 @@ impl KeyRing {
     /// `version` (R-WIRE-6); one that this ring does not speak counts as the nearest that it does.
     pub fn seal(&self, version: u8, link: LinkId, message: &Message, out: &mut Vec<u8>) -> Result<(), Oversize> {
         let version = version.clamp(OLDEST_VERSION, self.newest);
-        out.clear();
-        out.extend_from_slice(&MAGIC);
-        out.extend_from_slice(&[version, self.signing, link.0]);
-        out.extend_from_slice(&self.mark);
-        if self.signer.method().encrypts() {
-            out.extend_from_slice(&mark(message.sender().as_str()));
-        }
-        let head = out.len();
-        // Writing to a vector cannot fail, and no field of a message has an encoder that can.
-        let encoded = match message {
-            Message::Heartbeat(heartbeat) if version > FIRST => {
-                minicbor::encode(SecondMessage::from(&**heartbeat), &mut *out)
-            }
-            message => minicbor::encode(message, &mut *out),
-        };
+        let head = self.begin(version, link, message.sender(), out);
+        let is_encoded = encode(version, message, out);
         let length = out.len() - head;
         let longest = match message {
             Message::Heartbeat(_) => LONGEST_PACKET - HEADER_LENGTH - LONGEST_TAG,
             Message::Segment(_) => MAX_PAYLOAD,
         };
-        if encoded.is_err() || length > longest {
+        if !is_encoded || length > longest {
             out.clear();
             return Err(Oversize { length });
         }
         self.signer.sign(head, out);
         Ok(())
+    }
+
+    /// As [`KeyRing::seal`], for the heartbeat of the template with these numbers. Its version is one that this ring speaks.
+    pub fn seal_like(&self, template: &Template, link: LinkId, numbers: Numbers, out: &mut Vec<u8>) {
+        let head = self.begin(template.version, link, &template.heartbeat.from, out);
+        template.write(numbers, out);
+        self.signer.sign(head, out);
+    }
+
+    /// Replaces the content of `out` by what stands before the payload, and says how long that is.
+    fn begin(&self, version: u8, link: LinkId, sender: &NodeName, out: &mut Vec<u8>) -> usize {
+        out.clear();
+        out.extend_from_slice(&MAGIC);
+        out.extend_from_slice(&[version, self.signing, link.0]);
+        out.extend_from_slice(&self.mark);
+        if self.signer.method().encrypts() {
+            out.extend_from_slice(&mark(sender.as_str()));
+        }
+        out.len()
+    }
+
+    /// As [`KeyRing::open`], for a packet that has the heartbeat of the template with any numbers; none: it is another one.
+    pub fn open_like(&self, template: &Template, bytes: &[u8]) -> Result<Option<(LinkId, Numbers)>, Refusal> {
+        let (link, payload) = self.authenticate(bytes)?;
+        Ok(template.read(bytes[VERSION_AT], &payload).map(|numbers| (link, numbers)))
     }
 
     /// Checks a packet with the key that it names and reads it. Before the tag is found good only the header is

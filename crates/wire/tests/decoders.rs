@@ -344,3 +344,55 @@ fn every_kind_of_level_counts_and_what_stands_beside_does_not() {
         assert!(is_shallow(&wide[..cut]));
     }
 }
+
+/// Numbers of every length that CBOR has for them.
+fn any_numbers() -> impl Strategy<Value = Numbers> {
+    let number = || (any::<u64>(), 0..64_u32).prop_map(|(bits, short)| bits >> short);
+    (number(), number(), number(), number().prop_map(|age| age as u32)).prop_map(Numbers::from)
+}
+
+proptest! {
+    /// R-MEM-11. Harm: a peer that decodes the packet reads something else than one that has a template.
+    #[test]
+    fn a_template_writes_and_reads_what_the_codec_does(
+        numbers in any_numbers(), version in OLDEST_VERSION..=NEWEST_VERSION, key in 1..=5_u8, is_newer: bool,
+    ) {
+        let (ring, beat) = (ring("home", key), Arc::new(if is_newer { newer_heartbeat() } else { heartbeat() }));
+        let template = Template::of(version, &beat).expect("it is of a pair");
+        let (mut encoded, mut written) = (Vec::new(), vec![7]);
+        ring.seal(version, LinkId(1), &Message::Heartbeat(beat.with(numbers).into()), &mut encoded).expect("fits");
+        ring.seal_like(&template, LinkId(1), numbers, &mut written);
+        prop_assert_eq!(&written, &encoded);
+        prop_assert_eq!(ring.open_like(&template, &encoded), Ok(Some((LinkId(1), numbers))));
+    }
+}
+
+/// R-MEM-11, R-WIRE-1. Harm: news, a revocation or a forgery pass for one more beat of the same.
+#[test]
+fn a_template_takes_nothing_that_differs_in_more_than_numbers() {
+    let (ring, beat) = (ring("home", 1), newer_heartbeat());
+    let template = Template::of(NEWEST_VERSION, &Arc::new(beat.clone())).expect("it is of a pair");
+    let changes: [fn(&mut Heartbeat); 9] = [
+        |it| it.incarnation.0 -= 1,
+        |it| it.decided.0 += 1,
+        |it| it.peers[0].incarnation.0 -= 1,
+        |it| it.peers[0].links = 1,
+        |it| it.peers[0].vouch = None,
+        |it| it.peers[0].heard.0 += 1,
+        |it| it.peers[0].beyond = Some(1),
+        |it| it.answer_now = true,
+        |it| it.tiebreaker = Some(Tiebreaker::Ping),
+    ];
+    for (at, change) in changes.iter().enumerate() {
+        let mut other = beat.clone();
+        change(&mut other);
+        assert_eq!(ring.open_like(&template, &sealed(1, &Message::Heartbeat(other.into()))), Ok(None), "{at}");
+    }
+    assert_eq!(ring.open_like(&template, &sealed(1, &segment(20))), Ok(None));
+    let good = sealed(1, &Message::Heartbeat(beat.into()));
+    for at in 0..good.len() {
+        let mut forged = good.clone();
+        forged[at] ^= 1;
+        assert!(ring.open_like(&template, &forged).is_err(), "{at}");
+    }
+}
