@@ -15,8 +15,8 @@
 //!               ip saddr @leased4 SHUT meta skuid 0-4294967295 drop
 //!               arp saddr ip @leased4 SHUT drop
 //!               icmpv6 type nd-neighbor-advert, target @leased6 SHUT drop }
-//!   chain in-eth0  { type filter hook ingress device eth0 priority -1000; jump in }
-//!   chain out-eth0 { type filter hook egress device eth0 priority 1000; jump out }
+//!   chain in-eth0  { type filter hook ingress device eth0 priority -1000; ip daddr != @leased4 return; jump in }
+//!   chain out-eth0 { type filter hook egress device eth0 priority 1000; ip saddr != @leased4 return; jump out }
 //!   chain tick { type filter hook egress device lo priority -1000;
 //!               meta mark 0x4a000000|L<<4   update @armed { NUMBER timeout L/16 } drop
 //!               meta mark 0x4a000000|L<<4|n NUMBER @armed update @alive { 1 timeout n*L/16 } drop }
@@ -265,9 +265,15 @@ impl Batch {
             self.shut(shut);
         }
         for interface in interfaces {
-            for (prefix, hook, priority) in [("in", INGRESS, -1000), ("out", EGRESS, 1000)] {
+            let ways = [("in", INGRESS, -1000, V4.destination), ("out", EGRESS, 1000, V4.source)];
+            for (prefix, hook, priority, address) in ways {
                 let name = format!("{prefix}-{interface}");
                 self.chain(&name, Some((hook, priority, interface)));
+                // Most packets are none of the gate's business, and go through one rule instead of ten.
+                self.rule(&name, "other addresses", |rule| {
+                    let rule = rule.protocol(V4.protocol).load(NETWORK, address, V4.length);
+                    rule.lookup(V4.leased, true).verdict(libc::NFT_RETURN, None);
+                });
                 self.rule(&name, "its chains", |rule| {
                     rule.verdict(libc::NFT_JUMP, Some(prefix));
                 });
