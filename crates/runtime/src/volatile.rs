@@ -73,8 +73,15 @@ impl LeaseFile {
     /// # Errors
     /// Those of the file system.
     pub(crate) fn write(&self, until: Timestamp) -> io::Result<()> {
-        let record = format!("{:36.36}{:016x}{:016x}", self.boot, until.0, !until.0);
-        self.file.write_all_at(record.as_bytes(), 0)
+        // With every tick of the gate: `format!` would take as long as the write.
+        let mut record = [b' '; RECORD];
+        let (boot, digits) = record.split_at_mut(36);
+        boot.iter_mut().zip(self.boot.bytes()).for_each(|(place, letter)| *place = letter);
+        let both = u128::from(until.0) << 64 | u128::from(!until.0);
+        for (place, digit) in digits.iter_mut().rev().enumerate() {
+            *digit = b"0123456789abcdef"[(both >> (4 * place)) as usize & 15];
+        }
+        self.file.write_all_at(&record, 0)
     }
 }
 

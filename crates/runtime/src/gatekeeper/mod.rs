@@ -323,8 +323,10 @@ impl<D: Door, A: Addresses> Gatekeeper<D, A> {
         if self.gate.is_none() {
             return news;
         }
-        let now = (self.clock)();
-        self.leaving.retain(|_, until| now < *until);
+        if !self.leaving.is_empty() {
+            let now = (self.clock)();
+            self.leaving.retain(|_, until| now < *until);
+        }
         let resources = match self.leaving.is_empty() {
             true => resources.clone(),
             false => Arc::new(resources.iter().chain(self.leaving.keys()).cloned().collect()),
@@ -333,7 +335,8 @@ impl<D: Door, A: Addresses> Gatekeeper<D, A> {
             let addresses = self.addresses(&*resources).collect();
             self.ticked = (resources, Arc::new(addresses));
         }
-        if self.left_alone.difference(&self.ungated).any(|ip| self.ticked.1.contains(ip)) {
+        let is_served = |ip: &IpAddr| self.ticked.1.contains(ip);
+        if !self.left_alone.is_empty() && self.left_alone.difference(&self.ungated).any(is_served) {
             // It is to be served now: whoever had it here has taken it away, or the start will say so.
             news.extend(self.build());
         }

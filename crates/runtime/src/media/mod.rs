@@ -35,19 +35,18 @@ pub(crate) struct Links(u64);
 impl Links {
     /// Those of these lines that carry what is sent to that address; all of them if that is not known, or tells nothing.
     fn carrying(lanes: &[Lane], to: Option<IpAddr>) -> Links {
-        let bits = |of: &dyn Fn(&Medium) -> bool| {
-            lanes.iter().filter(|lane| of(&lane.medium)).fold(0, |bits, lane| bits | 1 << lane.link.0)
-        };
-        let carries = |medium: &Medium| match (medium, to) {
-            (Medium::Mcast { group, .. }, Some(IpAddr::V4(to))) => to == *group,
-            (Medium::Mcast6 { group, .. }, Some(IpAddr::V6(to))) => to == *group,
-            (Medium::Bcast { .. }, Some(IpAddr::V4(to))) => to.is_broadcast(),
-            (Medium::Ucast { .. }, Some(IpAddr::V4(to))) => !to.is_broadcast() && !to.is_multicast(),
-            (Medium::Ucast { .. }, Some(IpAddr::V6(to))) => !to.is_multicast(),
+        let all = Links(lanes.iter().fold(0, |bits, lane| bits | 1 << lane.link.0));
+        let Some(to) = to else { return all };
+        let carries = |lane: &&Lane| match (&lane.medium, to) {
+            (Medium::Mcast { group, .. }, IpAddr::V4(to)) => to == *group,
+            (Medium::Mcast6 { group, .. }, IpAddr::V6(to)) => to == *group,
+            (Medium::Bcast { .. }, IpAddr::V4(to)) => to.is_broadcast(),
+            (Medium::Ucast { .. }, IpAddr::V4(to)) => !to.is_broadcast() && !to.is_multicast(),
+            (Medium::Ucast { .. }, IpAddr::V6(to)) => !to.is_multicast(),
             _ => false,
         };
-        match bits(&carries) {
-            0 => Links(bits(&|_| true)),
+        match lanes.iter().filter(carries).fold(0, |bits, lane| bits | 1 << lane.link.0) {
+            0 => all,
             some => Links(some),
         }
     }
@@ -224,7 +223,7 @@ impl Media {
             Some((port, lane))
         });
         let Some((port, lane)) = found else { return };
-        if matches!(&port.lanes[lane].medium, Medium::Ucast { peer, .. } if self.own.contains(peer)) {
+        if port.lanes[lane].leads_to(&self.own) {
             return;
         }
         let result = match &mut port.open {
@@ -421,6 +420,10 @@ impl Port {
 }
 
 impl Lane {
+    fn leads_to(&self, addresses: &BTreeSet<IpAddr>) -> bool {
+        matches!(&self.medium, Medium::Ucast { peer, .. } if addresses.contains(peer))
+    }
+
     fn report(&mut self, trouble: Option<&str>, changes: &mut Vec<Change>) {
         if self.trouble.as_deref() != trouble {
             self.trouble = trouble.map(str::to_owned);

@@ -65,6 +65,7 @@ impl Udp {
         for medium in media {
             join(&socket, medium, index).and_then(|()| reach(&socket, medium, index)).map_err(failed)?;
         }
+        tell_lines_apart(&socket, media).map_err(failed)?;
         Ok(Udp { socket, interface: interface.to_owned(), index, read_at: Timestamp::ZERO })
     }
 
@@ -80,7 +81,7 @@ impl Udp {
             }
             reach(&self.socket, medium, self.index)?;
         }
-        Ok(())
+        tell_lines_apart(&self.socket, new)
     }
 
     /// Whether the interface is still the one of that name.
@@ -196,16 +197,23 @@ fn bound(interface: &str, port: u16, v6: bool) -> io::Result<Socket> {
         socket.set_only_v6(true)?;
         socket.set_tclass_v6(TRAFFIC_CLASS)?;
         setsockopt(&socket, Ipv6RecvErr, &true)?;
-        setsockopt(&socket, Ipv6RecvPacketInfo, &true)?;
     } else {
         socket.set_broadcast(true)?;
         socket.set_tos_v4(TRAFFIC_CLASS)?;
         setsockopt(&socket, Ipv4RecvErr, &true)?;
-        setsockopt(&socket, Ipv4PacketInfo, &true)?;
     }
     setsockopt(&socket, ReceiveTimestampns, &true)?;
     socket.bind(&SockAddr::from(SocketAddr::new(any, port)))?;
     Ok(socket)
+}
+
+/// Has the kernel say to which address a packet was sent, where that tells lines apart: it costs a look at its routes.
+fn tell_lines_apart(socket: &Socket, media: &[&Medium]) -> io::Result<()> {
+    let differ = media.len() > 1 && !media.iter().all(|medium| matches!(medium, Medium::Ucast { .. }));
+    Ok(match media.first().is_some_and(|medium| super::key(medium).2) {
+        true => setsockopt(socket, Ipv6RecvPacketInfo, &differ),
+        false => setsockopt(socket, Ipv4PacketInfo, &differ),
+    }?)
 }
 
 fn join(socket: &Socket, medium: &Medium, index: u32) -> io::Result<()> {

@@ -98,6 +98,10 @@ impl AddressAgent {
     fn renew_due(&self, queue: &mut Queue, lifetime: Duration, enough: Duration, not_after: Timestamp) -> Vec<String> {
         queue.margin = enough / 2;
         let now = Instant::now();
+        if queue.ends.front().is_none_or(|(end, _)| end.is_some_and(|end| end.saturating_duration_since(now) > enough))
+        {
+            return Vec::new();
+        }
         let within = |span: Duration| {
             queue.ends.partition_point(|(end, _)| end.is_none_or(|end| end.saturating_duration_since(now) <= span))
         };

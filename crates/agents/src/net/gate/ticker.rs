@@ -43,9 +43,9 @@ struct Marker {
 
 impl Marker {
     /// Sends it. A rule drops what it takes, and the kernel says so.
-    fn is_taken(&self, mark: u32, exit: &SockAddr) -> io::Result<bool> {
+    fn is_taken(&self, frame: &[u8], mark: u32, exit: &SockAddr) -> io::Result<bool> {
         self.socket.set_mark(mark)?;
-        match self.socket.send_to(&packet::tick(self.number), exit) {
+        match self.socket.send_to(frame, exit) {
             Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => Ok(true),
             Err(error) => Err(error),
             Ok(_) => Ok(false),
@@ -78,14 +78,15 @@ impl Ticker {
         let lease = Duration::from_nanos(self.lease_ns.load(Ordering::SeqCst));
         let mut marker = self.marker.lock().unwrap_or_else(PoisonError::into_inner);
         marker.number = marker.number.wrapping_add(1);
-        if !marker.is_taken(rules::mark(lease, rules::ARM), &self.exit)? {
+        let frame = packet::tick(marker.number);
+        if !marker.is_taken(&frame, rules::mark(lease, rules::ARM), &self.exit)? {
             return Err(absent());
         }
         let left = left().saturating_sub(rules::armed_for(lease));
         let Some((step, span)) = rules::holds(lease).rev().find(|(_, span)| *span <= left) else {
             return Ok(Ticked::Short);
         };
-        let taken = marker.is_taken(rules::mark(lease, step), &self.exit)?;
+        let taken = marker.is_taken(&frame, rules::mark(lease, step), &self.exit)?;
         Ok(if taken { Ticked::For(span) } else { Ticked::Late })
     }
 }
