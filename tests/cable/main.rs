@@ -7,6 +7,7 @@
 //!
 //! Needs root and namespaces, and fails without them.
 
+mod absent;
 mod alert;
 mod bench;
 mod beside;

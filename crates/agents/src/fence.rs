@@ -29,6 +29,7 @@ const SWITCHES_WITHIN: Duration = Duration::from_secs(20);
 const ON_WITHIN: Duration = Duration::from_secs(5);
 /// What a fence agent's `status` exits with when the machine is off.
 const IS_OFF: i32 = 2;
+const NO_POWER_STATUS: &str = "it cannot be asked whether a machine has power";
 
 /// What stands in a program that can say what it knows.
 const KNOW_METADATA: [&str; 3] = ["metadata", "from fencing import", "import fencing"];
@@ -184,6 +185,16 @@ impl Order<'_> {
             FenceTask::Reboot => self.reboot().await,
             FenceTask::On => self.tell("on").await,
             FenceTask::Check => self.check().await,
+            // Who has no key to the disks may well be on.
+            FenceTask::Status
+                if !self.may_look() || self.device.manual.as_ref().is_some_and(|it| it.lets_in() || it.registers()) =>
+            {
+                Err(NO_POWER_STATUS.to_owned())
+            }
+            FenceTask::Status => match self.status().await? {
+                Some(false) => Ok("its status says off".to_owned()),
+                _ => Err("its status says on".to_owned()),
+            },
         }
     }
 
@@ -192,6 +203,7 @@ impl Order<'_> {
             FenceTask::Off => self.tell("off").await,
             FenceTask::On => self.tell("on").await,
             FenceTask::Reboot => self.tell("reset").await,
+            FenceTask::Status => Err(NO_POWER_STATUS.to_owned()),
             FenceTask::Check => {
                 self.tell("status").await?;
                 let hosts = self.call("gethosts").await?;

@@ -400,6 +400,7 @@ impl FenceSettings {
             FenceTask::Reboot => of("reboot").or_else(|| of("off")),
             FenceTask::On => of("on"),
             FenceTask::Check => of("monitor"),
+            FenceTask::Status => of("status"),
         }
     }
 }

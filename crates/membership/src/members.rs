@@ -1,5 +1,6 @@
 //! All peers of this node.
 
+mod boot;
 mod judgement;
 mod numbers;
 
@@ -76,19 +77,6 @@ impl Members {
             dead_not_before: Timestamp::ZERO,
             answered_since: None,
         }
-    }
-
-    /// Whether a witness or a tiebreaker answers: the network is up, and who is silent in it is not waited for much longer.
-    pub fn answered(&mut self, now: Timestamp, answers: bool) {
-        if now < self.boot_ends() {
-            self.answered_since = answers.then(|| self.answered_since.unwrap_or(now));
-        }
-    }
-
-    /// Until when a peer may still come up that was never heard in this run (R-MEM-8).
-    pub fn boot_ends(&self) -> Timestamp {
-        let ends = self.started_at + self.params.initdead;
-        self.answered_since.map_or(ends, |since| ends.min(since + self.params.deadtime))
     }
 
     /// Times and peers changed by a reload; what is known of peers that stay is kept.
@@ -454,8 +442,8 @@ impl Members {
 
     /// The same by what was heard alone.
     pub fn silent_until(&self, node: &NodeName) -> Timestamp {
-        let heard = self.peers.get(node).is_some_and(|peer| peer.liveness != Liveness::NeverSeen);
-        if heard {
+        let known = self.peers.get(node).is_some_and(|peer| peer.liveness != Liveness::NeverSeen || peer.is_called_off);
+        if known {
             (self.silent_since(node) + self.params.deadtime).max(self.dead_not_before)
         } else {
             self.boot_ends().max(self.listening_since + self.params.deadtime)

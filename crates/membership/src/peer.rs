@@ -94,6 +94,9 @@ pub struct PeerView {
     /// Until when it lives because its machine answers for what it was given.
     #[serde(default)]
     pub(crate) serves_until: Timestamp,
+    /// Its fence devices called it off before it was ever heard: it is not on its way up.
+    #[serde(default)]
+    pub is_called_off: bool,
 }
 
 /// A run that was replaced, and would count again if the one that counts were gone.
@@ -139,6 +142,7 @@ impl PeerView {
             second: None,
             refused: None,
             serves_until: Timestamp::ZERO,
+            is_called_off: false,
         }
     }
 

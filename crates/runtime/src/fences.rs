@@ -34,7 +34,7 @@ impl Manuals {
             return known;
         }
         let within = match task {
-            FenceTask::Check | FenceTask::On => MANUAL_WITHIN,
+            FenceTask::Check | FenceTask::On | FenceTask::Status => MANUAL_WITHIN,
             FenceTask::Off | FenceTask::Reboot => MANUAL_IN_HASTE,
         };
         let known = fence::manual(program, within).await.map(Arc::new);

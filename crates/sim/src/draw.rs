@@ -29,6 +29,7 @@ pub fn draw(seed: u64, nodes: Option<usize>) -> Run {
         _ => 333,
     };
     layout.stonith = Rng::new(seed, "stonith").chance(share);
+    layout.fence_agents = Rng::new(seed, "fence agents").chance(500);
     rare::claimed_disk(&mut Rng::new(seed, "claims"), &mut layout);
     // A reset by the watchdog and one by the power switch may meet.
     if layout.stonith && Rng::new(seed, "watchdogs").chance(400) {

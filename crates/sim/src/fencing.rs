@@ -52,11 +52,30 @@ impl World {
         let Some(target) = self.site.layout.node(target.as_str()) else { return };
         let side = SIDES.iter().position(|side| device.name.split('-').next() == Some(side));
         match (device.kind, side) {
+            _ if task == FenceTask::Status => self.ask_status(node, id, (target, side), timeout),
             (FenceKind::Disk, _) => self.pill(node, (id, target, task), timeout, heard_at),
+            // An agent is asked to let its own machine in, and one that switches power has nothing to do for that.
+            (FenceKind::Agent, _) if target == node && self.site.keys.is_none() => {
+                let (run, result) = (self.site.machines[node].run, Ok("there is nothing to do".to_owned()));
+                self.push(ms(20), What::FenceSaid { node, run, id, result, took: ms(20) });
+            }
             (_, Some(side)) => self.use_strip(node, id, (target, side), task, timeout),
             (FenceKind::Agent, None) if self.site.keys.is_some() => self.use_keys(node, id, target, task),
             (FenceKind::Agent | FenceKind::Plugin, None) => self.fence(node, id, target, task, timeout),
         }
+    }
+
+    /// A device is asked whether a machine is off. One that lies calls every machine off.
+    fn ask_status(&mut self, node: usize, id: FenceId, (target, side): (usize, Option<usize>), timeout: Duration) {
+        let machine = &self.site.machines[target];
+        let (mode, is_on) =
+            side.map_or((machine.switch, machine.powered), |side| (machine.strips[side].mode, machine.strips[side].on));
+        let (took, result) =
+            self.word("device", mode, if mode == SwitchMode::Hangs { Duration::MAX } else { ms(120) }, timeout);
+        let is_off = (!is_on || mode == SwitchMode::Lies) && self.site.keys.is_none();
+        let result = result.and_then(|said| if is_off { Ok(said) } else { Err("its status says on".to_owned()) });
+        let run = self.site.machines[node].run;
+        self.push(took, What::FenceSaid { node, run, id, result, took });
     }
 
     /// What ran on a machine that has lost its key runs on, and writes nothing. Nothing can be taken away from one without.
@@ -71,7 +90,7 @@ impl World {
             }
             // Who has none itself can take none away.
             FenceTask::Off | FenceTask::Reboot => keys.contains(&node) && keys.remove(&target),
-            FenceTask::Check => keys.contains(&target),
+            FenceTask::Check | FenceTask::Status => keys.contains(&target),
         };
         self.tell(text);
         let result = if done { Ok("confirmed".to_owned()) } else { Err("it has no key".to_owned()) };
@@ -175,7 +194,7 @@ impl World {
         let on_in = match task {
             FenceTask::Reboot => acts_in.map(|span| span + STRIP_PAUSE),
             FenceTask::On => acts_in,
-            FenceTask::Off | FenceTask::Check => None,
+            FenceTask::Off | FenceTask::Check | FenceTask::Status => None,
         };
         on_in.into_iter().for_each(|span| self.push(span, What::Strip { node: target, side, on: true }));
         let answers_in = match (mode, task) {

@@ -76,6 +76,8 @@ pub struct Layout {
     pub unfenced: bool,
     /// Whether each machine's power switch is a fence device of the others; then nothing weaker is configured.
     pub stonith: bool,
+    /// Whether switches and strips have programs of fence-agents, which can be asked whether a machine is off.
+    pub fence_agents: bool,
     /// Power strips of the machines, as fence devices that are tried before their switches.
     pub supplies: Supplies,
     /// Whether the machines share a disk with slots, and that is a fence device (`stonith disk`); the timeout of the
@@ -153,6 +155,7 @@ impl Layout {
             sealed: false,
             drift: false,
             watches: false,
+            fence_agents: false,
             witness: None,
             watchdog: None,
             late_watchdog: false,
@@ -238,7 +241,7 @@ impl Layout {
         let device = |kind: &str, name: &NodeName| FenceDevice {
             name: format!("{kind}-{name}"),
             program: "/usr/lib/stonith/plugins/external/switch".into(),
-            kind: FenceKind::Plugin,
+            kind: if self.fence_agents { FenceKind::Agent } else { FenceKind::Plugin },
             user: None,
             barred: Default::default(),
             targets: [(name.clone(), String::new())].into(),

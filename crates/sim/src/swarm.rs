@@ -44,6 +44,16 @@ pub struct Run {
     pub list: Option<Vec<usize>>,
 }
 
+impl Run {
+    /// The same with devices that cannot be asked, which shifts what happens by some milliseconds:
+    /// for a seed that was picked because of a coincidence.
+    #[must_use]
+    pub fn plain(mut self) -> Run {
+        self.layout.fence_agents = false;
+        self
+    }
+}
+
 /// How a run ended.
 pub struct Verdict {
     /// What was wrong, if anything.

@@ -21,6 +21,8 @@ pub enum FenceTask {
     On,
     /// Say whether it would work; harms nobody.
     Check,
+    /// Say whether the machine is off: only that confirms. Harms nobody, and proves nothing.
+    Status,
 }
 
 impl fmt::Display for FenceTask {
@@ -30,6 +32,7 @@ impl fmt::Display for FenceTask {
             FenceTask::Reboot => "reboot",
             FenceTask::On => "on",
             FenceTask::Check => "check",
+            FenceTask::Status => "status",
         })
     }
 }

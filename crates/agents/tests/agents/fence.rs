@@ -186,6 +186,20 @@ async fn never_fenced_because_an_agent_without_reboot_was_told_to() {
     assert!(said.contains("it knows no reboot, so b would stay off"), "{said}");
 }
 
+/// R-MEM-8. Harm: a machine that boots is given up, by a device that fails or that knows only of keys to disks.
+#[tokio::test]
+async fn only_a_device_that_switches_power_calls_a_machine_off_and_does_nothing_to_it() {
+    let script = "[ $action = status ] && code=$(cat $SITE/status)";
+    let keys = "<action name='on' on_target='1' automatic='1'/><action name='off'/><action name='status'/>";
+    for (actions, status, is_off) in [(POWER, "2", true), (POWER, "0", false), (POWER, "1", false), (keys, "2", false)]
+    {
+        let (site, device) = agent("", actions, script, &[]);
+        std::fs::write(site.path().join("status"), status).unwrap();
+        assert_eq!(run(&asked(device).await, FenceTask::Status, "b", LONG).await.is_ok(), is_off, "{actions} {status}");
+        assert!(content(&site, "told").lines().all(|line| line == "status"), "{}", content(&site, "told"));
+    }
+}
+
 #[tokio::test]
 async fn two_owners_because_a_short_cut_of_the_power_was_taken_for_off() {
     // R-PAIR-1: its machine goes on, and it says that all went well.

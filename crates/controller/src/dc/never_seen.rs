@@ -56,7 +56,12 @@ impl Fencing {
             fx.problem(now, Severity::Warning, "unseen", name.as_str(), text);
             // Only what is decided names whom to fence: another list may have been proposed before.
             let decided = cluster.ledger.record().is_some_and(|record| record.nodes.contains_key(name));
-            if decided && !listens && !cluster.members.is_alive(name) && !cluster.is_alive_for_majority(name) {
+            let is_off = cluster.members.peer(name).is_some_and(|peer| peer.is_called_off);
+            if decided
+                && (is_off || !listens)
+                && !cluster.members.is_alive(name)
+                && !cluster.is_alive_for_majority(name)
+            {
                 self.want(cluster, now, name, Duration::ZERO, None);
             }
         }

@@ -43,7 +43,7 @@ impl EpochState {
         if cluster.config.cluster.nodes.len() == 1
             || (!reachable.is_empty() && !known && cluster.may_found(&cluster.local))
         {
-            let waited_for = now >= cluster.members.boot_ends();
+            let waited_for = now >= cluster.members.boot_ends() || cluster.members.are_absent_off();
             cluster.ledger.poll_founding(now, &reachable, waited_for);
         }
     }

@@ -1,6 +1,7 @@
 //! Fencing: whom this node has to turn off, the orders to devices and what came of them, and whether they would work
 //! (protocol section 5, R-PAIR-1 .. 4, R-TAKE-1).
 
+mod absent;
 mod checks;
 mod disk_keys;
 pub(crate) mod failed_stop;
@@ -74,6 +75,9 @@ pub(crate) struct Fencing {
     pub ended: Vec<(NodeName, Result<String, String>)>,
     #[serde(default)]
     registering: disk_keys::Keys,
+    /// Machines whose devices were asked whether they are off, and the orders that have not said so yet.
+    #[serde(default)]
+    absent: BTreeMap<NodeName, Vec<FenceId>>,
 }
 
 impl Fencing {
@@ -92,6 +96,7 @@ impl Fencing {
         self.fences.retain(|_, wanted| wanted.fence.confirmed().is_some());
         self.fences.values_mut().for_each(|wanted| wanted.fence.forget_devices());
         self.checks.clear();
+        self.absent.clear();
         self.rehearsals.clear();
         self.registering = disk_keys::Keys::default();
     }

@@ -163,7 +163,9 @@ impl Node {
             }
             Input::OpFinished(result) => self.tell(now, ExecutorInput::OpFinished(result)),
             Input::FenceFinished { id, result, took } => {
-                self.fencing.take_fence(&self.cluster, &mut self.fx, now, id, result, took)
+                if !self.fencing.take_status(&mut self.cluster, &mut self.fx, now, id, result.is_ok()) {
+                    self.fencing.take_fence(&self.cluster, &mut self.fx, now, id, result, took);
+                }
             }
             Input::AlertFinished { id, result, took } => self.fx.take_alert(now, id, result, took),
             Input::WireAnswered { resource, hardware } => {

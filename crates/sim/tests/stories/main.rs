@@ -12,6 +12,7 @@ mod seeds;
 #[path = "../../../../tests/tables/table.rs"]
 mod table;
 
+mod absent;
 mod alone;
 mod claims;
 mod clock;

@@ -64,7 +64,7 @@ fn the_checkers_see_every_broken_world() {
         let two = OF_TWO.contains(&mutant).then_some(2);
         let nodes = OF_THREE.contains(&mutant).then_some(3).or(two);
         for from in (begin..begin + WITHIN).step_by(PIECE as usize) {
-            let failed = hunt(from..from + PIECE, |seed| draw(seed, nodes), Some(mutant), usize::MAX);
+            let failed = hunt(from..from + PIECE, |seed| draw(seed, nodes).plain(), Some(mutant), usize::MAX);
             for (seed, verdict) in &failed {
                 for complaint in &verdict.complaints {
                     others.insert(complaint.checker);

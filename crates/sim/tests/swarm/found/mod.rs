@@ -27,8 +27,10 @@ fn told(seed: u64, story: &str) -> Run {
 }
 
 fn must_be_well(seed: u64, story: &str) {
-    let verdict = judge(&told(seed, story), None);
-    assert!(verdict.complaints.is_empty(), "{:?}\n{}", verdict.complaints, verdict.story);
+    for run in [told(seed, story), told(seed, story).plain()] {
+        let verdict = judge(&run, None);
+        assert!(verdict.complaints.is_empty(), "{:?}\n{}", verdict.complaints, verdict.story);
+    }
 }
 
 /// It is well, and with the mutant something runs twice.
@@ -39,7 +41,7 @@ fn must_rest_on(mutant: Mutant, seed: u64, story: &str) {
 /// It is well, and with the mutant one of those checkers complains.
 fn must_suffer_from((mutant, checkers): (Mutant, &[&str]), seed: u64, story: &str) {
     must_be_well(seed, story);
-    let complaints = judge(&told(seed, story), Some(mutant)).complaints;
+    let complaints = judge(&told(seed, story).plain(), Some(mutant)).complaints;
     let is_seen = complaints.iter().any(|it| checkers.contains(&it.checker));
     assert!(is_seen, "{mutant:?} is not seen: {complaints:?}");
 }

@@ -1,0 +1,83 @@
+//! A node starts, another one does not, and a fence device can be asked (R-MEM-8, R-PAIR-3).
+
+use crate::cluster::*;
+use hearth_sim::Act;
+use hearth_sim::act::SwitchMode;
+use hearth_sim::layout::Supplies;
+use std::time::Duration;
+
+const INITDEAD: Duration = ms(20_000);
+/// Deadtime, a question, a fence, a lease.
+const SOON: Duration = ms(2500);
+
+fn fenced(count: usize, supplies: Supplies) -> Cluster {
+    Cluster::laid_out(count, vec![group(&["a"], vec![address(IP)])], |layout| {
+        (layout.stonith, layout.unfenced, layout.supplies) = (true, false, supplies);
+        (layout.fence_agents, layout.timing.initdead) = (true, INITDEAD);
+    })
+}
+
+/// Of three that served, the power has failed; `meanwhile` befalls a, and the other two are back.
+fn without_the_owner(supplies: Supplies, meanwhile: impl FnOnce(&mut Cluster)) -> Cluster {
+    let mut cluster = fenced(3, supplies).serving();
+    (0..3).for_each(|node| cluster.power_off(node));
+    meanwhile(&mut cluster);
+    (1..3).for_each(|node| cluster.start(node));
+    cluster
+}
+
+/// Harm: nothing is served for `initdead`, for a machine of which a device can say at once that it is off.
+#[test]
+fn nobody_waits_for_a_machine_that_its_device_calls_off() {
+    let mut first = fenced(3, Supplies::One);
+    (1..3).for_each(|node| first.start(node));
+    let mut restarted = fenced(2, Supplies::One).serving();
+    restarted.kill(B);
+    restarted.power_off(A);
+    restarted.start(B);
+    for mut cluster in [first, without_the_owner(Supplies::One, |_| {}), restarted] {
+        cluster.run_to(SOON, "the address is served", |cluster| cluster.owner().is_some());
+        assert!(cluster.has_event(B, "node-is-off"), "{}", cluster.story());
+        cluster.sound();
+    }
+}
+
+/// Harm: a machine is turned off, or loses what it had, because it takes longer to boot.
+#[test]
+fn a_machine_that_may_be_booting_is_waited_for() {
+    let boots = |cluster: &mut Cluster| cluster.site.machines[A].powered = true;
+    let one_supply = |cluster: &mut Cluster| {
+        boots(cluster);
+        cluster.site.machines[A].strips[0].on = false;
+    };
+    let no_answer = |cluster: &mut Cluster| cluster.act(&Act::Switch(A, SwitchMode::Fails));
+    let clusters = [
+        without_the_owner(Supplies::One, boots),
+        without_the_owner(Supplies::BothCount, one_supply),
+        without_the_owner(Supplies::One, no_answer),
+    ];
+    for mut cluster in clusters {
+        let is_given_up = |it: &Cluster| it.owner().is_some() || (1..3).any(|node| it.has_event(node, "fence-ordered"));
+        cluster.run(INITDEAD - ms(100));
+        assert!(!is_given_up(&cluster), "{}", cluster.story());
+        cluster.run_to(SOON, "it is given up", is_given_up);
+        cluster.sound();
+    }
+}
+
+/// Harm: the node that was fenced comes back first and serves what it knew, while the one that went on is off for a moment.
+#[test]
+fn of_two_only_the_one_that_ran_last_starts_alone_and_that_at_once() {
+    let mut cluster = fenced(2, Supplies::One).serving();
+    cluster.split(&[A]);
+    cluster.act(&Act::Switch(B, SwitchMode::Fails));
+    cluster.run_to(ms(20_000), "b serves", |cluster| cluster.owner() == Some(B));
+    [A, B].into_iter().for_each(|node| cluster.power_off(node));
+    cluster.act(&Act::Switch(B, SwitchMode::Works));
+    cluster.start(A);
+    cluster.run(INITDEAD * 2);
+    assert_eq!(cluster.owner(), None, "{}", cluster.story());
+    cluster.start(B);
+    cluster.run_to(SOON, "b serves again", |cluster| cluster.owner() == Some(B));
+    cluster.sound();
+}

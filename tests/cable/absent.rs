@@ -1,0 +1,51 @@
+//! Two of three machines start, and a fence device is asked whether the third one is on its way (R-MEM-8).
+
+use crate::bench::{ADDRESS_LINE, Bench, DEADTIME, UDP, ms, row};
+use hearth_lab::{Files, now};
+
+/// An agent that says what it knows, as those of fence-agents do. `status` exits with `STATUS`: 0 is on, 2 off.
+const AGENT: &str = r#"#!/bin/sh
+while read -r line; do
+    case $line in action=*) action=${line#action=} ;; port=*) port=${line#port=} ;; esac
+done
+case $action in
+metadata) echo "<resource-agent name='fence_lab'><parameters><parameter name='port'/></parameters><actions>
+    <action name='on' automatic='0'/><action name='off'/><action name='status'/><action name='monitor'/>
+    </actions></resource-agent>" ;;
+status) [ "$port" != a ] || exit STATUS ;;
+esac
+"#;
+
+/// b and c have started, at that time; a has not.
+fn without_a(status: &str) -> (Bench, u64) {
+    let mut files = Files { haresources: ADDRESS_LINE.into(), ..Files::default() };
+    files.ha_cf = files.ha_cf.replace("initdead 2s", "initdead 120s");
+    files.ha_cf.push_str("stonith_host * /mnt/ha.d/resource.d/fence_lab pcmk_host_list=a,b,c\n");
+    files.scripts.push(("fence_lab".into(), AGENT.replace("STATUS", status)));
+    let (bench, from) = (Bench::of(&["a", "b", "c"], files, UDP), now());
+    ["b", "c"].into_iter().for_each(|name| bench.cluster.start(name).unwrap());
+    (bench, from)
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_machine_that_is_off_is_not_waited_for() {
+    row("37 start of two of three, a device calls the third off: served after", DEADTIME + ms(1500), || {
+        let (bench, from) = without_a("2");
+        bench.served_by("b", from);
+        let sample = bench.sample(from, bench.watch(ms(200)));
+        (bench, sample)
+    });
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_machine_that_is_on_is_waited_for() {
+    let (bench, from) = without_a("0");
+    let to = bench.watch(4 * DEADTIME);
+    if !bench.observer.owners(from, to).order().is_empty() {
+        bench.fail("something is served before the third machine has come");
+    }
+    bench.cluster.start("a").unwrap();
+    bench.served_by("a", from);
+}
