@@ -5,13 +5,14 @@
 //! That every order is still the one of the version that recorded it is not asked, since messages and words change;
 //! where it is not, it is said. UPDATE_GOLDEN=1 writes what comes of it now.
 
-use hearth_controller::{Output, Severity};
+use hearth_controller::{Input, Output, Severity};
 use hearth_recording::{Item, Reader, Replay, Step, Writer};
 use hearth_types::{ResourceId, Timestamp};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/regressions")
@@ -34,6 +35,8 @@ struct Outcome {
     began: Timestamp,
     /// Until when the node answers for an address.
     held: BTreeMap<ResourceId, Timestamp>,
+    /// For how long the last tick of the gate was.
+    hold: Duration,
 }
 
 impl Outcome {
@@ -60,6 +63,7 @@ impl Outcome {
             }
             Output::CancelOp(_) => self.line(at, "an operation is cancelled"),
             Output::GateTick { resources, decided_at, hold } => {
+                self.hold = *hold;
                 for resource in resources.iter() {
                     if self.held.insert(resource.clone(), *decided_at + *hold).is_none() {
                         self.line(at, &format!("answers for {resource}"));
@@ -90,7 +94,12 @@ fn live(bytes: &[u8]) -> Result<Lived, String> {
     let mut replay = Replay::new(bytes).map_err(|error| error.to_string())?;
     let mut lived = Lived::default();
     let mut outcome = Outcome { began: replay.now(), ..Outcome::default() };
-    while let Some(Step { at, outputs, agrees, number, .. }) = replay.step().map_err(|error| error.to_string())? {
+    while let Some(Step { at, input, outputs, agrees, number }) = replay.step().map_err(|error| error.to_string())? {
+        if let Input::Pulsed(pulsed) = *input
+            && let Some(at) = pulsed.ticked_at
+        {
+            outcome.held.values_mut().for_each(|until| *until = at + outcome.hold);
+        }
         outcome.lapse(at);
         outputs.iter().for_each(|output| outcome.add(at, output));
         if !agrees {

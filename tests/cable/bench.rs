@@ -33,12 +33,19 @@ pub const DEADTIME: u64 = ms(500);
 pub const LEASE: u64 = ms(400);
 /// "None" for a client that asks every 2 ms.
 pub const NONE: u64 = ms(10);
+/// So long behind the last question a pair beats by its pulse (R-MEM-11).
+pub const RESTS_AFTER: u64 = ms(1300);
 /// How long a test waits for something that has no bound of its own.
 pub const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Milliseconds in nanoseconds.
 pub const fn ms(milliseconds: u64) -> u64 {
     milliseconds * 1_000_000
+}
+
+/// How often what is quick is measured: `HEARTH_RUNS`, else once.
+pub fn runs() -> usize {
+    std::env::var("HEARTH_RUNS").map_or(1, |runs| runs.parse().expect("HEARTH_RUNS is a number"))
 }
 
 /// The programs under test, next to each other in the build folder.

@@ -37,6 +37,7 @@ mod places;
 mod planned;
 mod power;
 mod promoted;
+mod pulse;
 mod recording;
 mod reload;
 mod resources;

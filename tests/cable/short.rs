@@ -2,7 +2,7 @@
 //!
 //! Once here; `HEARTH_RUNS=20` does each so often and judges the median, as `./run bench` does.
 
-use crate::bench::{ADDRESS_LINE, Bench, Sample, UDP, ms, row, save};
+use crate::bench::{ADDRESS_LINE, Bench, RESTS_AFTER, Sample, UDP, ms, row, runs, save};
 use hearth_lab::{Files, Net, now};
 
 /// Of the median.
@@ -15,6 +15,8 @@ fn once(happens: &impl Fn(&mut Bench) -> u64) -> (Bench, Sample) {
     let times = "deadtime 50ms\ninitdead 2s\n";
     let files = Files { haresources: ADDRESS_LINE.into(), ha_cf: times.into(), ..Files::default() };
     let mut bench = Bench::cold(files, UDP).warm();
+    // Failures come to a pair that rests.
+    bench.watch(RESTS_AFTER);
     let from = happens(&mut bench);
     bench.served_by("b", from);
     let to = bench.watch(ms(500));
@@ -23,7 +25,7 @@ fn once(happens: &impl Fn(&mut Bench) -> u64) -> (Bench, Sample) {
 }
 
 fn after(fault: &str, happens: impl Fn(&mut Bench) -> u64) {
-    let runs = std::env::var("HEARTH_RUNS").ok().map_or(1, |runs| runs.parse().expect("HEARTH_RUNS is a number"));
+    let runs = runs();
     if runs == 1 {
         return row(fault, PROMISED, || once(&happens));
     }

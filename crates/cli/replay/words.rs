@@ -1,6 +1,6 @@
 //! Inputs and orders in a few words.
 
-use hearth_controller::{Input, Output};
+use hearth_controller::{Input, Output, PulseStep};
 use hearth_types::{ClaimHolder, ClaimWant, OpOutcome};
 use hearth_wire::Message;
 use std::collections::BTreeMap;
@@ -41,6 +41,10 @@ pub(crate) fn input(input: &Input) -> String {
         Input::Planned { number } => format!("placement {number} is made"),
         Input::Repeated { of, number, .. } => {
             format!("heartbeat {} went out {} more times: a decision took long", of.0, number.0.saturating_sub(of.0))
+        }
+        Input::Pulsed(pulsed) => {
+            let sent = pulsed.steps.iter().filter(|step| matches!(step, PulseStep::Sent(_))).count();
+            format!("at rest, heartbeats sent: {sent}, received: {}", pulsed.steps.len() - sent)
         }
         Input::Rhythm { .. } => "a peer beats now".to_owned(),
         Input::Listening(true) => "a medium is open".to_owned(),

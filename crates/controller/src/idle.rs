@@ -11,6 +11,7 @@ use crate::{Input, TimerKind};
 use hearth_cib::{MemberState, Record, VOTERS_MAX};
 use hearth_types::{NodeName, Timestamp};
 use hearth_wire::{Heartbeat, Message};
+use std::sync::Arc;
 
 /// So many groups, of so many resources in all, are planned within a few tenths of a millisecond.
 const FEW_GROUPS: usize = 8;
@@ -25,6 +26,10 @@ pub(crate) struct Idle {
     pub found: bool,
     /// Before that, time alone brings nothing but beats and ticks of the gate.
     pub until: Timestamp,
+    /// The same as long as every peer is heard, and with nothing for the executor to do.
+    pub undisturbed_until: Timestamp,
+    /// The newest heartbeat and its wire version, unless everything was judged since.
+    pub said: Option<(u8, Arc<Heartbeat>)>,
 }
 
 impl Idle {

@@ -50,5 +50,6 @@ pub use io::{Carrier, Input, Output};
 pub use later::Later;
 pub use lease::disk_claim::{TiebreakerOrder, TiebreakerSeen};
 pub use lease::fence_slot::{SlotOrder, SlotSeen};
+pub use lease::pulse::{Pulse, PulseStep, PulseTurn, Pulsed};
 pub use lease::repeater::Repeater;
 pub use start::{Start, StartError, TimerKind};

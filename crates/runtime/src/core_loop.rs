@@ -3,17 +3,18 @@
 //! Each turn feeds what is due by the clock first, then a bounded number of packets, then the rest, so that no flood
 //! holds up a timer. It never waits for a disk, a process or a client (R-WIRE-7, R-LEDGER-3).
 
+mod hearing;
 mod obey;
+mod pulsing;
 
 use crate::clock;
 use crate::control::hidden;
 use crate::gatekeeper::Gatekeeper;
-use crate::media::Source;
 use crate::messages::{Mailbox, News, Persist, Reloaded, ToMain};
 use crate::peers::PeerAddresses;
 use crate::recorder::Recorder;
 use crate::refused::RefusedCount;
-use crate::rhythm::{Own, Rhythm};
+use crate::rhythm::Rhythm;
 use crate::self_fence::Trigger;
 use crate::signers::Signers;
 use crate::threads::Priority;
@@ -23,16 +24,12 @@ use crate::waiting::Waiting;
 use crate::watchdog::WatchdogThread;
 use hearth_controller::{Controller, Input, Next, Output, PersistBarrier};
 use hearth_types::Timestamp;
-use hearth_wire::{KeyRing, Message};
+use pulsing::Pulsing;
 use std::collections::VecDeque;
 use std::os::fd::AsFd;
 use std::sync::mpsc;
 use std::time::Duration;
 
-/// Packets looked at between two looks at the clock: 64 forged ones cost about 20 us.
-const PACKETS: usize = 64;
-/// The same at rest. More at once are a flood or a transfer, and go to the other thread.
-const PACKETS_AT_REST: usize = 16;
 /// Other news between two looks at the clock.
 const NEWS: usize = 64;
 /// How long nothing but beats must have come before a node counts as resting: what follows a change comes within it.
@@ -70,6 +67,9 @@ pub(crate) struct Loop {
     refused: RefusedCount,
     signers: Signers,
     rhythm: Rhythm,
+    pulsing: Option<Pulsing>,
+    /// No pulse begins before.
+    next_pulse_at: Timestamp,
     inputs: VecDeque<Input>,
     out: Vec<Output>,
     pace: Pace,
@@ -100,6 +100,8 @@ impl Loop {
             refused: RefusedCount::default(),
             signers: Signers::default(),
             rhythm: Rhythm::default(),
+            pulsing: None,
+            next_pulse_at: Timestamp::ZERO,
             inputs: VecDeque::new(),
             out: Vec::new(),
             pace: Pace::Deciding,
@@ -139,8 +141,12 @@ impl Loop {
             if self.stirred_at.is_none_or(is_calm) {
                 break;
             }
+            self.begin_pulse();
             self.wait()?;
-            self.turn();
+            if !self.pulse() {
+                self.end_pulse();
+                self.turn();
+            }
         }
         Ok(())
     }
@@ -210,44 +216,6 @@ impl Loop {
         if self.core.controller.next_deadline().is_some_and(|(due, _)| clock::now() >= due) {
             self.feed(Input::Deadline);
         }
-    }
-
-    fn packets(&mut self) -> bool {
-        let mut voice = self.core.voice.take();
-        let Voice { media, ring, changes, .. } = &mut *voice;
-        let (refused, inputs) = (&mut self.refused, &mut self.inputs);
-        let most = if self.pace == Pace::Resting { PACKETS_AT_REST } else { PACKETS };
-        let (peers, signers, rhythm) = (&mut self.core.peers, &mut self.signers, &mut self.rhythm);
-        let (keepalive, next_beat_at) = (self.core.controller.keepalive(), self.core.controller.next_beat_at());
-        let more = media.receive(clock::now(), most, changes, &mut |arrival| match ring.open(arrival.bytes) {
-            // On a network all hear what is for one: the others do not wake for it.
-            Ok((_, Message::Segment(segment))) if segment.to != *peers.local() => {}
-            Ok((named, message)) => {
-                let link = arrival.links.of(named);
-                inputs.extend(peers.of(&message, &arrival.source));
-                if let (Message::Heartbeat(heartbeat), Some(key)) = (&message, KeyRing::named_key(arrival.bytes))
-                    && heartbeat.from != *peers.local()
-                {
-                    signers.heard(arrival.received_at, &heartbeat.from, key);
-                }
-                let (size, received_at) = (arrival.bytes.len() as u32, arrival.received_at);
-                if let (Message::Heartbeat(heartbeat), Source::Address(_)) = (&message, &arrival.source) {
-                    let own = Own { node: peers.local(), nodes: peers.count(), keepalive, next_beat_at };
-                    let is_due = rhythm.heard(own, &heartbeat.from, received_at);
-                    inputs.extend(is_due.then_some(Input::Rhythm { at: received_at }));
-                }
-                inputs.push_back(Input::Packet { link, message, size, received_at });
-            }
-            Err(refusal) => {
-                inputs.extend(peers.refused(arrival.received_at, refusal, arrival.bytes, &arrival.source));
-                refused.count(arrival.links.first(), refusal, arrival.source);
-            }
-        });
-        drop(voice);
-        while let Some(input) = self.inputs.pop_front() {
-            self.feed(input);
-        }
-        more
     }
 
     fn news(&mut self) -> bool {
@@ -329,6 +297,7 @@ impl Loop {
     }
 
     fn feed(&mut self, input: Input) {
+        self.end_pulse();
         let now = clock::now();
         let is_slight = self.core.controller.is_slight(now, &input)
             && self.core.gate.is_slight()
@@ -345,12 +314,14 @@ impl Loop {
 
     fn wait(&mut self) -> std::io::Result<()> {
         let voice = self.core.voice.take();
-        let due = [
-            self.core.controller.next_deadline().map(|(due, _)| due),
-            voice.media.next_deadline(),
-            self.refused.next_deadline(),
-            self.core.recorder.as_ref().and_then(Recorder::next_deadline),
-        ];
+        let (own, recording) = match &self.pulsing {
+            Some(it) => (Some(it.pulse.next_deadline()), None),
+            None => (
+                self.core.controller.next_deadline().map(|(due, _)| due),
+                self.core.recorder.as_ref().and_then(Recorder::next_deadline),
+            ),
+        };
+        let due = [own, voice.media.next_deadline(), self.refused.next_deadline(), recording];
         let only_looks = self.more || !voice.changes.is_empty();
         self.waiting.follow((self.core.mailbox.as_fd(), self.core.gate.as_fd()), &voice.media)?;
         drop(voice);

@@ -4,7 +4,7 @@
 use crate::media::Source;
 use hearth_controller::Input;
 use hearth_types::{Incarnation, NodeName, Timestamp};
-use hearth_wire::{Message, Refusal, said_sender};
+use hearth_wire::{Heartbeat, Refusal, said_sender};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -47,8 +47,8 @@ impl PeerAddresses {
     }
 
     /// The news in an authenticated packet.
-    pub(crate) fn of(&mut self, message: &Message, source: &Source) -> Option<Input> {
-        let (Message::Heartbeat(heartbeat), Source::Address(source)) = (message, source) else { return None };
+    pub(crate) fn of(&mut self, heartbeat: &Heartbeat, source: &Source) -> Option<Input> {
+        let Source::Address(source) = source else { return None };
         let address = source.ip();
         // A link-local address says nothing without its interface, which a question would need.
         let local = matches!(address, IpAddr::V6(address) if address.is_unicast_link_local());
@@ -92,13 +92,11 @@ impl PeerAddresses {
 mod tests {
     use super::*;
     use crate::samples;
-    use hearth_wire::RefusalKind;
+    use hearth_wire::{Message, RefusalKind};
     use std::net::SocketAddr;
 
-    fn from(name: &str) -> Message {
-        let mut heartbeat = samples::heartbeat();
-        heartbeat.from = name.into();
-        Message::Heartbeat(heartbeat.into())
+    fn from(name: &str) -> Heartbeat {
+        Heartbeat { from: name.into(), ..samples::heartbeat() }
     }
 
     fn told(addresses: &mut PeerAddresses, name: &str, source: &str) -> Option<(String, IpAddr)> {
@@ -130,7 +128,8 @@ mod tests {
         let ours = samples::ring("home", 1);
         let sealed = |key: u8| {
             let mut packet = Vec::new();
-            samples::ring("away", key).seal(2, hearth_types::LinkId(0), &from("b"), &mut packet).unwrap();
+            let message = Message::Heartbeat(from("b").into());
+            samples::ring("away", key).seal(2, hearth_types::LinkId(0), &message, &mut packet).unwrap();
             packet
         };
         let (packet, encrypted) = (sealed(1), sealed(5));

@@ -50,13 +50,18 @@ impl Rhythm {
         if followed.node != *from || gap < own.keepalive / 2 {
             return false;
         }
-        let ahead = own.next_beat_at.since(at);
-        let is_apart = ahead > TOGETHER && ahead + TOGETHER < own.keepalive;
+        let is_apart = is_apart(own.keepalive, own.next_beat_at, at);
         let is_steady = gap.abs_diff(own.keepalive) < TOGETHER / 2;
         (followed.heard_at, followed.apart) = (at, if is_apart && is_steady { followed.apart + 1 } else { 0 });
         followed.apart %= STEADY;
         is_apart && is_steady && followed.apart == 0
     }
+}
+
+/// Whether a heartbeat that came `at` that time came neither with our last one nor with our next.
+pub(crate) fn is_apart(keepalive: Duration, next_beat_at: Timestamp, at: Timestamp) -> bool {
+    let ahead = next_beat_at.since(at);
+    ahead > TOGETHER && ahead + TOGETHER < keepalive
 }
 
 #[cfg(test)]

@@ -99,6 +99,8 @@ pub struct Layout {
     pub drift: bool,
     /// Whether drivers look after resources by themselves, so that no monitor has to be ordered.
     pub watches: bool,
+    /// Whether a pulse stands in for a controller that rests, as in the daemon.
+    pub pulses: bool,
     /// The machine that votes and runs nothing.
     pub witness: Option<usize>,
     /// A watchdog resets a machine whose daemon has armed it and not petted it for this long; none: no machine has one.
@@ -155,6 +157,7 @@ impl Layout {
             sealed: false,
             drift: false,
             watches: false,
+            pulses: false,
             fence_agents: false,
             witness: None,
             watchdog: None,

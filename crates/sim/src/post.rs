@@ -267,7 +267,7 @@ impl World {
             heartbeat.number = MessageNumber(1_000_000_000 + self.inputs);
             heartbeat.sequence = 1_000_000_000 + self.inputs;
         }
-        let said = |world: &World| world.site.machines[to].controller.as_ref().map(|it| it.status(now));
+        let said = |world: &World| world.site.machines[to].status(world.site.now);
         // A deadline that is due anyway would change what it says.
         let due = self.site.machines[to].due.is_some_and(|at| at <= self.site.now);
         // Of a machine that is new in the list the packet was not taken before: it was nobody's there.

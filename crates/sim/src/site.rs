@@ -209,7 +209,7 @@ impl Site {
         if let Some(old) = machine.old_status.as_ref().filter(|_| self.mutant == Some(Mutant::StatusStandsStill)) {
             return Some(old.clone());
         }
-        machine.controller.as_ref().map(|controller| controller.status(machine.local(self.now)))
+        machine.status(self.now)
     }
 
     /// Whether anything runs, or is set, on two machines.

@@ -24,6 +24,10 @@ impl Cluster {
         Duration::from_secs(quarter_more.as_millis().div_ceil(1000) as u64).max(LIFETIME_MIN)
     }
 
+    pub(super) fn renew_period(&self) -> Duration {
+        (self.config.cluster.timing.keepalive * 2).min(RENEW_MAX)
+    }
+
     fn tick_period(&self) -> Duration {
         self.config.cluster.timing.keepalive.min(self.config.cluster.timing.lease() / 8)
     }
@@ -210,7 +214,7 @@ impl Lease {
             }
         }
         if now + timing.keepalive / 4 >= self.next_renew_at {
-            self.next_renew_at = now + (timing.keepalive * 2).min(RENEW_MAX);
+            self.next_renew_at = now + cluster.renew_period();
             let resources = self.serving(held);
             if !resources.is_empty() && self.confirmed {
                 let lifetime = cluster.lifetime();

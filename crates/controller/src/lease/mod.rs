@@ -7,6 +7,7 @@ mod gate;
 pub(crate) mod heartbeat;
 pub(crate) mod judgement;
 mod participation;
+pub(crate) mod pulse;
 pub(crate) mod repeater;
 pub(crate) mod reports;
 pub(crate) mod rules;

@@ -86,6 +86,19 @@ impl Node {
     }
 
     pub(crate) fn handle(&mut self, now: Timestamp, mut input: Input) {
+        if let Input::Pulsed(pulsed) = &input {
+            // What is past. The present is judged with the next input.
+            let mut clock = self.cluster.last_wake_at;
+            for step in &pulsed.steps {
+                let Some((at, link, message)) = self.lease.relive(&mut self.cluster, *step) else { continue };
+                clock = clock.max(at);
+                if self.take_packet(clock, link, message, at) {
+                    self.idle.end();
+                }
+            }
+            self.lease.catch_up(&mut self.cluster, pulsed);
+            return self.note_deadlines();
+        }
         self.wake(now);
         if let Input::WireAsked { resource } = &input {
             input = Input::WireRound { resources: vec![resource.clone()] };
@@ -119,7 +132,7 @@ impl Node {
             // It was heard, which only puts silence off; and no deadline depends on how often something was asked.
             return;
         }
-        (self.due, self.idle.until) = self.next_deadlines();
+        self.note_deadlines();
     }
 
     /// Judges the gap since the last wake-up before anything else is looked at (R-MEM-5).
@@ -143,6 +156,7 @@ impl Node {
         match input {
             // Taken before: they tell whether anything follows from them.
             Input::Packet { .. } | Input::WireRound { .. } | Input::WireAsked { .. } | Input::Watched { .. } => {}
+            Input::Pulsed(_) => {}
             Input::Refused { link, reason, source, count } => {
                 self.cluster.take_refused(&mut self.fx, now, link, reason, source, count)
             }
@@ -360,7 +374,8 @@ impl Node {
         let is_off = other.is_some_and(|other| self.fencing.is_void(&self.cluster, &other));
         self.lease.order_tiebreaker(&self.cluster, &self.resources, &mut self.fx, now, is_off);
         let epoch_age = self.epoch.epoch_age(&self.cluster, now);
-        self.lease.beat(&mut self.cluster, &self.agreement, &self.resources, &mut self.fx, now, epoch_age);
+        let said = self.lease.beat(&mut self.cluster, &self.agreement, &self.resources, &mut self.fx, now, epoch_age);
+        self.idle.said = said.or(self.idle.said.take().filter(|_| rests));
         // What a disk or a watchdog brings ends the rest.
         if self.fx.events.has_fresh() || self.fx.beat_now {
             self.idle.end();
@@ -384,12 +399,14 @@ impl Node {
     }
 
     /// When time alone brings something next and why; and when that ends a rest.
-    fn next_deadlines(&self) -> ((Timestamp, TimerKind), Timestamp) {
+    fn note_deadlines(&mut self) {
         let rest_ends = self.lease.right_ends_at().unwrap_or(Timestamp(u64::MAX));
         let mut soonest = Soonest { next: (self.cluster.next_keepalive_at, TimerKind::Keepalive), rest_ends };
+        let (silence, operation) =
+            (self.cluster.members.next_deadline(), self.resources.executor.next_deadline().map(|(at, _)| at));
         let timing = &self.cluster.config.cluster.timing;
         soonest.acts(self.lease.out_of_turn_at(&self.cluster, &self.agreement, &self.fx), TimerKind::Keepalive);
-        soonest.judges(self.cluster.members.next_deadline(), TimerKind::Silence);
+        soonest.acts(silence, TimerKind::Silence);
         let (grace, lease, deadping) = (timing.carrier_grace, timing.lease(), timing.deadping);
         soonest.judges(
             self.cluster.connectivity.next_deadline(self.cluster.last_wake_at, grace, lease, deadping),
@@ -398,7 +415,7 @@ impl Node {
         soonest.judges(self.dc.settled_at(&self.cluster), TimerKind::Silence);
         soonest.judges(self.epoch.next_deadline(self.cluster.last_wake_at, self.cluster.silence()), TimerKind::Silence);
         soonest.acts(self.lease.next_deadline(self.cluster.last_wake_at), TimerKind::Keepalive);
-        soonest.acts(self.resources.executor.next_deadline().map(|(at, _)| at), TimerKind::Operation);
+        soonest.acts(operation, TimerKind::Operation);
         soonest.judges(self.requests.next_deadline(), TimerKind::Operation);
         soonest.judges(self.fencing.next_deadline(self.cluster.last_wake_at), TimerKind::Operation);
         soonest.judges(self.fx.alerts.next_deadline(self.cluster.last_wake_at), TimerKind::Operation);
@@ -418,7 +435,8 @@ impl Node {
         for channel in self.agreement.channels.values() {
             soonest.judges(channel.next_deadline(), TimerKind::Ledger);
         }
-        (soonest.next, soonest.rest_ends)
+        let or_at = |at: Option<Timestamp>| at.map_or(soonest.rest_ends, |at| at.min(soonest.rest_ends));
+        (self.due, self.idle.until, self.idle.undisturbed_until) = (soonest.next, or_at(silence), or_at(operation));
     }
 }
 

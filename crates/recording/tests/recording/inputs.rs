@@ -1,7 +1,7 @@
 //! Every kind of input comes back as it was.
 
 use hearth_control::Request;
-use hearth_controller::{AddressChange, Carrier, Input, SlotSeen, TiebreakerSeen};
+use hearth_controller::{AddressChange, Carrier, Input, PulseStep, Pulsed, SlotSeen, TiebreakerSeen};
 use hearth_recording::{Begin, Check, Head, Item, Reader, Writer};
 use hearth_types::{
     AlertId, ClaimHolder, FenceId, Incarnation, LinkId, MessageNumber, NodeName, OpId, OpOutcome, OpResult, ResourceId,
@@ -11,7 +11,7 @@ use hearth_wire::{Message, RefusalKind, Segment};
 use proptest::prelude::*;
 use std::time::Duration;
 
-const KINDS: usize = 35;
+const KINDS: usize = 36;
 
 /// The place of each kind in [`kinds`]; a new one has to be added to both.
 fn place(input: &Input) -> usize {
@@ -52,6 +52,7 @@ fn place(input: &Input) -> usize {
         Input::Rhythm { .. } => 33,
         Input::Planned { .. } => 34,
         Input::Repeated { .. } => 35,
+        Input::Pulsed(_) => 36,
     }
 }
 
@@ -158,6 +159,14 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
         Input::Rhythm { at: Timestamp(number) },
         Input::Planned { number },
         Input::Repeated { of: MessageNumber(number / 2), number: MessageNumber(number), sequence: number },
+        Input::Pulsed(Pulsed {
+            steps: vec![
+                PulseStep::Sent(Timestamp(number)),
+                PulseStep::Heard(Timestamp(number), LinkId(1), (number, number / 2, number / 3, 7).into()),
+            ],
+            ticked_at: flag.then_some(Timestamp(number)),
+            ..Pulsed::default()
+        }),
     ]
 }
 

@@ -26,7 +26,10 @@ impl Loop {
         let controller = &mut self.core.controller;
         let files = controller.resource_files();
         let noted = self.core.recorder.as_mut().map(|recorder| {
-            recorder.before(now, controller);
+            // The resting thread takes this one, and has no time for a copy.
+            if !matches!(input, Input::Pulsed(_)) {
+                recorder.before(now, controller);
+            }
             input.clone()
         });
         controller.handle(now, input, &mut out);
@@ -54,22 +57,13 @@ impl Loop {
     pub(super) fn execute(&mut self, output: Output) {
         match output {
             Output::Send { link, version, message } => self.core.voice.take().say(link, version, &message),
-            Output::GateTick { resources, decided_at, hold } => {
-                let news = self.core.gate.tick(&resources, decided_at + hold);
-                self.inputs.extend(news);
+            Output::GateTick { .. } | Output::RenewLifetime { .. } | Output::VolatileLease { .. } => {
+                self.serve(&output)
             }
             Output::GateShut { resources } => self.core.gate.shut(&resources),
-            Output::RenewLifetime { resources, lifetime, not_after } => {
-                self.core.gate.renew(resources, lifetime, not_after);
-            }
             Output::PetWatchdog { device, not_after } => self.core.watchdog.pet(device, not_after),
             Output::CloseWatchdog => self.core.watchdog.close(),
             Output::ResetSelf { what } => self.reset(what),
-            Output::VolatileLease { until } => {
-                if let Err(error) = self.core.lease.write(until) {
-                    tracing::warn!("the lease cannot be noted for the next daemon: {error}");
-                }
-            }
             Output::Guard { resources } => {
                 let news = self.core.gate.guard(&resources);
                 self.inputs.extend(news);
@@ -80,6 +74,26 @@ impl Loop {
                 self.halted = true;
             }
             other => self.order(other),
+        }
+    }
+
+    /// The orders by which addresses go on to answer: all that a pulse gives.
+    pub(super) fn serve(&mut self, output: &Output) {
+        match output {
+            Output::GateTick { resources, decided_at, hold } => {
+                for news in self.core.gate.tick(resources, *decided_at + *hold) {
+                    self.inputs.push_back(news);
+                }
+            }
+            Output::RenewLifetime { resources, lifetime, not_after } => {
+                self.core.gate.renew(resources.clone(), *lifetime, *not_after);
+            }
+            Output::VolatileLease { until } => {
+                if let Err(error) = self.core.lease.write(*until) {
+                    tracing::warn!("the lease cannot be noted for the next daemon: {error}");
+                }
+            }
+            other => debug_assert!(false, "{other:?} is another order"),
         }
     }
 

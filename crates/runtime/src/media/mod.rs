@@ -251,6 +251,12 @@ impl Media {
         lanes.find(|lane| lane.link == link).map_or(link, |lane| lane.path)
     }
 
+    /// The lines that lead anywhere, each with the number that packets on it carry.
+    pub(crate) fn carrying(&self) -> Vec<(LinkId, LinkId)> {
+        let lanes = self.ports.iter().flat_map(|port| &port.lanes);
+        lanes.filter(|lane| !lane.leads_to(&self.own)).map(|lane| (lane.link, lane.path)).collect()
+    }
+
     /// Goes on writing what waits for slow lines.
     pub(crate) fn pump(&mut self, now: Timestamp, changes: &mut Vec<Change>) {
         for port in &mut self.ports {

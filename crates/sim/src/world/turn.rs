@@ -17,7 +17,9 @@ impl World {
     pub fn feed(&mut self, node: usize, input: Input) {
         let machine = &mut self.site.machines[node];
         let stands = machine.stands();
-        let Some(controller) = machine.controller.as_mut() else { return };
+        if machine.controller.is_none() {
+            return;
+        }
         // A daemon that was thawed comes to what waited in its order; only its timer may be first.
         if !stands || (machine.drowsy && !matches!(input, Input::Deadline)) {
             if machine.backlog.len() < BUFFERED || !matches!(input, Input::Packet { .. }) {
@@ -25,6 +27,22 @@ impl World {
             }
             return;
         }
+        if !self.pulses(node, &input) {
+            self.feed_controller(node, input);
+        }
+        let machine = &mut self.site.machines[node];
+        if self.site.layout.pulses && machine.pulse.is_none() {
+            let now = machine.clock.local(self.site.now);
+            machine.pulse = machine.controller.as_ref().and_then(|controller| controller.pulse(now));
+            if machine.pulse.is_some() {
+                machine.ask_deadline();
+            }
+        }
+    }
+
+    pub(super) fn feed_controller(&mut self, node: usize, input: Input) {
+        let machine = &mut self.site.machines[node];
+        let Some(controller) = machine.controller.as_mut() else { return };
         let now = machine.clock.local(self.site.now);
         let mut out = std::mem::take(&mut self.spare);
         let beats = is_beat(&input);
@@ -38,7 +56,8 @@ impl World {
             controller.rouse();
             controller.look_at_all();
         }
-        let twin = (self.twins && looked).then(|| Twin::of(controller, now, &input)).flatten();
+        let twin =
+            (self.twins && looked && !self.site.layout.pulses).then(|| Twin::of(controller, now, &input)).flatten();
         controller.handle(now, input, &mut out);
         // The checker of agreement looks only where something was said.
         let silent = out.is_empty() && before.is_some_and(|before| before != known(controller));
@@ -58,6 +77,12 @@ impl World {
         if let Some(moments) = self.moments.as_mut().filter(|known| eventful && known.last() != Some(&self.site.now)) {
             moments.push(self.site.now);
         }
+        self.obey(node, &mut out);
+        self.spare = out;
+    }
+
+    /// Carries out what a daemon has ordered in one turn.
+    pub(super) fn obey(&mut self, node: usize, out: &mut Vec<Output>) {
         let (count, writes) = (out.len(), out.iter().filter(|it| matches!(it, Output::Persist { .. })).count());
         // What a step says and what it orders is one moment: the checkers hear the reason first.
         let written = out.iter().rposition(|output| matches!(output, Output::Persist { .. })).map_or(0, |at| at + 1);
@@ -74,7 +99,6 @@ impl World {
                 self.offer(node, output);
             }
         }
-        self.spare = out;
         let machine = &mut self.site.machines[node];
         machine.ask_deadline();
         if let (Some(trace), Some(controller)) = (self.trace.as_mut(), &machine.controller) {
@@ -158,6 +182,7 @@ fn is_beat(input: &Input) -> bool {
         input,
         Input::Packet { message: Message::Heartbeat(_), .. }
             | Input::Deadline
+            | Input::Pulsed(_)
             | Input::PingAnswered { .. }
             | Input::WireRound { .. }
     )

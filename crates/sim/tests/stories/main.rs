@@ -30,6 +30,7 @@ mod pills;
 mod pondering;
 mod prevents;
 mod promoted;
+mod pulse;
 mod quorum;
 mod rest;
 mod restores;
