@@ -145,7 +145,7 @@ fn table(lines: &[Value]) -> String {
 }
 
 fn times(own: Option<f64>, bare: Option<f64>) -> String {
-    own.zip(bare).map_or("-".into(), |(own, bare)| format!("{:.1}", own / bare))
+    own.zip(bare).map_or("-".into(), |(own, bare)| format!("{:.2}", own / bare))
 }
 
 fn soaks(lines: &[Value]) -> String {

@@ -1,18 +1,21 @@
-//! What a node costs while nothing happens. `HEARTH_KEEPALIVE=10` looks at a heartbeat every 10 ms, as `./run bench`
-//! does too.
+//! What a node costs while nothing happens. `HEARTH_KEEPALIVE=10` looks at a heartbeat every 10 ms, and 200 at the times
+//! that ha.cf has if it says nothing, as `./run bench` does too.
 
-use crate::bench::{ADDRESS_LINE, Bench, UDP, ms, programs};
+use crate::bench::{ADDRESS_LINE, Bench, UDP, programs};
 use crate::figures::record_cost;
 use hearth_lab::{BareLoop, Client, Files, Observer, Space, now, wait_until};
 use serde_json::json;
 use std::time::Duration;
 
-const WINDOW: u64 = ms(6000);
+/// For so long it is looked at, or for so many beats where that is longer.
+const WINDOW: Duration = Duration::from_secs(6);
+const BEATS: u32 = 150;
 const SETTLED: Duration = Duration::from_secs(4);
 /// As long as a heartbeat of a pair, in bytes.
 const PACKET: usize = 280;
 /// Time between two heartbeats, in milliseconds, if nobody asks for another one.
 const KEEPALIVE: u64 = 50;
+const DEFAULT_KEEPALIVE: u64 = 200;
 /// Wake-ups a second of all threads at that pace: 20 for its own heartbeats, 20 to 40 for the peer's (whose two packets
 /// come as one or one by one), 2 for the recording.
 const WAKES: f64 = 65.0;
@@ -57,19 +60,25 @@ fn cost() {
     let keepalive: u64 = asked.unwrap_or(KEEPALIVE);
     let mut files = Files { haresources: ADDRESS_LINE.into(), ..Files::default() };
     files.ha_cf = files.ha_cf.replace("keepalive 50ms", &format!("keepalive {keepalive}ms"));
+    if keepalive == DEFAULT_KEEPALIVE {
+        files.ha_cf.clear();
+    }
     let bench = Bench::cold(files, UDP).warm();
     // Questions cost too: client and observer are gone meanwhile.
     let Bench { cluster, client, observer, .. } = bench;
     drop::<(Client, Observer)>((client, observer));
-    let bare =
-        BareLoop::start(&programs().helper, cluster.lab.disk(), PACKET, Duration::from_millis(keepalive)).unwrap();
+    // Who wakes right behind another one finds the kernel's code in the caches, and needs half the time. So the loop is a little
+    // faster, and meets the daemons in every phase; its time is counted by the beat.
+    let period = Duration::from_millis(keepalive) * (BEATS - 1) / BEATS;
+    let bare = BareLoop::start(&programs().helper, cluster.lab.disk(), PACKET, period).unwrap();
     // What is said of a start, and the announcements of the address, are over then.
     wait_until(SETTLED, Duration::from_secs(1), || None::<()>);
     let read = || (now(), bare.cpu().unwrap(), ["a", "b"].map(|name| used(cluster.lab.machine(name).unwrap())));
     let (from, bare_before, before) = read();
-    wait_until(Duration::from_nanos(WINDOW), Duration::from_secs(1), || None::<()>);
+    let window = asked.map_or(WINDOW, |keepalive| (Duration::from_millis(keepalive) * BEATS).max(2 * WINDOW));
+    wait_until(window, Duration::from_secs(1), || None::<()>);
     let (to, bare_after, after) = read();
-    let bare = (bare_after - bare_before) as f64 / (to - from) as f64 * 1e3;
+    let bare = (bare_after - bare_before) as f64 / (to - from) as f64 * 1e3 * f64::from(BEATS - 1) / f64::from(BEATS);
     for (role, (before, after)) in ["owner", "standby"].into_iter().zip(before.iter().zip(&after)) {
         judge(role, before, after, bare, keepalive);
     }
