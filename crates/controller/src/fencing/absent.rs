@@ -1,5 +1,5 @@
 //! Machines that have not been heard since the start: one that is off is not on its way up, and nobody waits `initdead` for
-//! it (R-MEM-8). That word only ends the wait; the machine is then fenced like any that is lost.
+//! it (R-MEM-8). That word only ends the wait; the machine is then lost like any other.
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;
@@ -8,33 +8,60 @@ use crate::{Output, Severity};
 use hearth_config::FenceKind;
 use hearth_membership::Liveness;
 use hearth_types::{FenceId, FenceTask, NodeName, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// Somebody may switch it on while nobody can go on without it yet.
+const AGAIN: Duration = Duration::from_secs(5);
+
+/// The questions after one machine.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Asked {
+    /// Orders that have not ended, with the positions of their devices.
+    open: Vec<(FenceId, usize)>,
+    /// None: a device has said something else than off, and the machine is waited for.
+    again_at: Option<Timestamp>,
+}
 
 impl Fencing {
-    /// Asks the first level of devices of each, once: all of them must call it off, for it may have two supplies.
+    /// Asks the first level of devices of each: all of them must call it off, for it may have two supplies.
     pub(super) fn ask_for_absent(&mut self, cluster: &Cluster, now: Timestamp, out: &mut Vec<Output>) {
         let (members, deadtime) = (&cluster.members, cluster.config.cluster.timing.deadtime);
-        if now >= members.boot_ends() || now.since(members.started_at()) < deadtime {
+        if now >= members.boot_ends() || now.since(members.started_at()) < deadtime || !self.fences.is_empty() {
             return;
         }
-        for (node, _) in members.peers().filter(|(_, peer)| peer.liveness == Liveness::NeverSeen) {
+        let unheard = members.peers().filter(|(_, peer)| peer.liveness == Liveness::NeverSeen);
+        let due_at = |node| self.absent.get(node).map_or(Some(Timestamp::ZERO), |asked| asked.again_at);
+        let mut due: Vec<_> =
+            unheard.filter_map(|(node, _)| Some((due_at(node).filter(|at| *at <= now)?, node))).collect();
+        due.sort_by_key(|(at, _)| *at);
+        for (_, node) in due {
             // One of two that may not fence waits for a person or the peer, and not for initdead.
-            let is_of_use = || cluster.is_many() || self.no_right_to_fence(cluster, node).is_none();
-            if self.absent.contains_key(node) || !is_of_use() {
+            if !cluster.is_many() && self.no_right_to_fence(cluster, node).is_some() {
                 continue;
             }
             let level = cluster.fence_levels(node).into_iter().next().unwrap_or_default();
-            let devices: Vec<_> = level.iter().filter_map(|position| cluster.devices().get(*position)).collect();
-            let can_say = devices.iter().all(|device| device.kind == FenceKind::Agent);
-            let mut orders = Vec::new();
-            for device in devices.into_iter().filter(|_| can_say) {
-                let (id, task) = (self.next_id(), FenceTask::Status);
-                let (timeout, device) =
-                    (cluster.config.cluster.fencing.time_for(device, task), Box::new(device.clone()));
-                out.push(Output::Fence { id, device, node: node.clone(), task, timeout, heard_at: None });
-                orders.push(id);
+            let devices: Vec<_> = level.iter().filter_map(|at| Some((*at, cluster.devices().get(*at)?))).collect();
+            if !devices.iter().all(|(at, device)| device.kind == FenceKind::Agent && self.is_free(*at)) {
+                continue;
             }
-            self.absent.insert(node.clone(), orders);
+            let mut open = Vec::new();
+            for (position, device) in devices {
+                let (id, task) = (self.next_id(), FenceTask::Status);
+                let timeout = cluster.config.cluster.fencing.time_for(device, task);
+                let device = Box::new(device.clone());
+                out.push(Output::Fence { id, device, node: node.clone(), task, timeout, heard_at: None });
+                open.push((id, position));
+            }
+            let again_at = (!open.is_empty()).then_some(now + AGAIN);
+            self.absent.insert(node.clone(), Asked { open, again_at });
         }
+    }
+
+    /// Many devices take one session at a time.
+    fn is_free(&self, device: usize) -> bool {
+        let is_checked = self.checks.get(&device).is_none_or(|check| check.running.is_some());
+        !is_checked && !self.absent.values().flat_map(|asked| &asked.open).any(|(_, asked)| *asked == device)
     }
 
     /// An order has ended: true if it was such a question.
@@ -46,20 +73,21 @@ impl Fencing {
         id: FenceId,
         is_off: bool,
     ) -> bool {
-        let Some((node, open)) = self.absent.iter_mut().find(|(_, open)| open.contains(&id)) else { return false };
-        open.retain(|other| is_off && *other != id);
-        if is_off && open.is_empty() && now < cluster.members.boot_ends() {
-            cluster.members.called_off(node);
-            tell_of_off(cluster, fx, now, node);
+        let found = self.absent.iter_mut().find(|(_, asked)| asked.open.iter().any(|(open, _)| *open == id));
+        let Some((node, asked)) = found else { return false };
+        asked.open.retain(|(open, _)| *open != id);
+        asked.again_at = asked.again_at.filter(|_| is_off);
+        let is_off = asked.again_at.is_some();
+        let said = |cluster: &Cluster| cluster.members.peer(node).is_some_and(|peer| peer.is_called_off);
+        let before = said(cluster);
+        if asked.open.is_empty() || !is_off {
+            cluster.members.called_off(node, is_off);
+        }
+        if said(cluster) && !before && now < cluster.members.boot_ends() {
+            let text =
+                format!("{node} has not been heard, and its fence device says that it is off: it is not waited for.");
+            fx.events.note(now, Severity::Info, "node-is-off", node, text);
         }
         true
-    }
-}
-
-fn tell_of_off(cluster: &Cluster, fx: &mut Effects, now: Timestamp, node: &NodeName) {
-    if cluster.members.peer(node).is_some_and(|peer| peer.is_called_off) {
-        let text =
-            format!("{node} has not been heard, and its fence device says that it is off: it is not waited for.");
-        fx.events.note(now, Severity::Info, "node-is-off", node, text);
     }
 }

@@ -75,9 +75,9 @@ pub(crate) struct Fencing {
     pub ended: Vec<(NodeName, Result<String, String>)>,
     #[serde(default)]
     registering: disk_keys::Keys,
-    /// Machines whose devices were asked whether they are off, and the orders that have not said so yet.
+    /// Machines whose devices were asked whether they are off.
     #[serde(default)]
-    absent: BTreeMap<NodeName, Vec<FenceId>>,
+    absent: BTreeMap<NodeName, absent::Asked>,
 }
 
 impl Fencing {

@@ -18,10 +18,10 @@ impl Members {
         self.answered_since.map_or(ends, |since| ends.min(since + self.params.deadtime))
     }
 
-    /// A peer that was never heard is off, by its fence devices: it is waited for no longer than any other (R-MEM-8).
-    pub fn called_off(&mut self, node: &NodeName) {
+    /// What the fence devices of a peer say. One that was never heard and is off is waited for no longer than any other.
+    pub fn called_off(&mut self, node: &NodeName, is_off: bool) {
         if let Some(peer) = self.peers.get_mut(node) {
-            peer.is_called_off = peer.liveness == Liveness::NeverSeen;
+            peer.is_called_off = is_off && peer.liveness == Liveness::NeverSeen;
         }
     }
 

@@ -1,9 +1,11 @@
 //! A node starts, another one does not, and a fence device can be asked (R-MEM-8, R-PAIR-3).
 
 use crate::cluster::*;
+use hearth_controller::Output;
 use hearth_sim::Act;
 use hearth_sim::act::SwitchMode;
 use hearth_sim::layout::Supplies;
+use hearth_types::FenceTask;
 use std::time::Duration;
 
 const INITDEAD: Duration = ms(20_000);
@@ -80,4 +82,34 @@ fn of_two_only_the_one_that_ran_last_starts_alone_and_that_at_once() {
     cluster.start(B);
     cluster.run_to(SOON, "b serves again", |cluster| cluster.owner() == Some(B));
     cluster.sound();
+}
+
+/// Harm: a machine that somebody has switched on meanwhile is rebooted, by what its device said long ago.
+#[test]
+fn a_machine_that_was_off_and_boots_by_now_is_waited_for() {
+    let mut cluster = fenced(3, Supplies::One);
+    cluster.start(A);
+    cluster.run(ms(3000));
+    assert!(cluster.has_event(A, "node-is-off"), "{}", cluster.story());
+    cluster.site.machines[2].powered = true;
+    cluster.run(ms(6000));
+    cluster.start(B);
+    cluster.run(ms(5000));
+    assert!(!cluster.has_event(A, "fence-ordered") && !cluster.has_event(A, "epoch-began"), "{}", cluster.story());
+    cluster.sound();
+}
+
+/// Harm: a device that all machines share is asked for all of them at once, and refuses the fence that follows.
+#[test]
+fn a_device_has_one_question_at_a_time() {
+    let mut cluster = fenced(7, Supplies::One);
+    let all = cluster.site.layout.names.iter().map(|name| (name.clone(), String::new())).collect();
+    let devices = &mut cluster.site.machines[A].config.cluster.fencing.devices;
+    devices.truncate(1);
+    devices[0].targets = all;
+    cluster.start(A);
+    cluster.run(ms(3000));
+    let is_question = |it: &Output| matches!(it, Output::Fence { task: FenceTask::Status | FenceTask::Check, .. });
+    let times: Vec<_> = cluster.orders(A).filter(|(_, it)| is_question(it)).map(|(at, _)| at).collect();
+    assert!(times.len() == 7 && times.windows(2).all(|two| two[1].since(two[0]) >= ms(100)), "{times:?}");
 }
