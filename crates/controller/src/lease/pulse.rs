@@ -24,6 +24,15 @@ const STEPS_MAX: usize = 256;
 const BEHIND_MAX: u64 = 8;
 /// By so much a beat is moved at most to fall on the peer's, and by an eighth of a keepalive.
 const TOGETHER: Duration = Duration::from_millis(1);
+/// A faster beat brings no more ticks of the gate than these; they stay well within the 100 ms that R-LEASE-10 leaves.
+const TICKS_APART: Duration = Duration::from_millis(50);
+
+impl Cluster {
+    fn pulse_tick_period(&self) -> Duration {
+        let timing = self.config.cluster.timing;
+        timing.keepalive.max(TICKS_APART).min(timing.lease() / 8)
+    }
+}
 
 /// What a pulse has done.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -88,6 +97,7 @@ pub struct Pulse {
     warntime: Duration,
     lease: Duration,
     lifetime: Duration,
+    tick_period: Duration,
     renew_period: Duration,
     serving: Arc<BTreeSet<ResourceId>>,
     /// The peer's heartbeat is what wakes this node for its own.
@@ -187,7 +197,7 @@ impl Pulse {
         let (resources, until) = (self.serving.clone(), now + self.lease);
         out.push(Output::GateTick { resources, decided_at: now, hold: self.lease });
         out.push(Output::VolatileLease { until });
-        (self.done.ticked_at, self.next_tick_at) = (Some(now), now + self.lease / 8);
+        (self.done.ticked_at, self.next_tick_at) = (Some(now), now + self.tick_period);
         if self.next_tick_at > self.next_renew_at + self.together {
             let (resources, lifetime) = (self.serving.clone(), self.lifetime);
             out.push(Output::RenewLifetime { resources, lifetime, not_after: until });
@@ -270,6 +280,7 @@ impl Lease {
             warntime: timing.warntime,
             lease: timing.lease(),
             lifetime: cluster.lifetime(),
+            tick_period: cluster.pulse_tick_period(),
             renew_period: cluster.renew_period(),
             serving: self.held_addresses(resources),
             // The one that serves more has more to do with each beat, and is woken only once for it.
@@ -312,7 +323,7 @@ impl Lease {
         (cluster.last_wake_at, cluster.next_keepalive_at) = (pulsed.woke_at, pulsed.next_beat_at);
         let lease = cluster.config.cluster.timing.lease();
         if let Some(at) = pulsed.ticked_at {
-            (self.served_until, self.next_tick_at) = (at + lease, at + lease / 8);
+            (self.served_until, self.next_tick_at) = (at + lease, at + cluster.pulse_tick_period());
         }
         if let Some(at) = pulsed.renewed_at {
             self.next_renew_at = at + cluster.renew_period();

@@ -11,8 +11,9 @@ use hearth_wire::Message;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Keepalive and deadtime in microseconds: those of tests, the default, a fast beat, the shortest.
-const TIMES: [(u64, u64); 4] = [(50_000, 500_000), (200_000, 2_000_000), (10_000, 500_000), (6_250, 50_000)];
+/// Keepalive and deadtime in microseconds: those of tests, the default, a fast beat, the shortest, Heartbeat's deadtime.
+const TIMES: [(u64, u64); 5] =
+    [(50_000, 500_000), (200_000, 2_000_000), (10_000, 500_000), (6_250, 50_000), (200_000, 30_000_000)];
 
 fn resting((keepalive, deadtime): (u64, u64), lay_out: impl FnOnce(&mut Layout)) -> Cluster {
     let mut cluster = Cluster::laid_out(2, vec![group(&["a"], vec![address(IP)])], |layout| {
@@ -58,9 +59,11 @@ fn a_pulse_makes_most_beats_and_leaves_nothing_out() {
             assert!(pet <= ms(3000) + timing.keepalive + slack, "{times:?}: {pet:?}");
         }
         let tick = longest(&cluster, A, |it| matches!(it, Output::GateTick { .. }));
-        assert!(tick <= timing.lease() / 8 + slack, "{times:?}: {tick:?}");
+        let period = timing.keepalive.max(ms(50)).min(timing.lease() / 8);
+        assert!(tick <= period + slack, "{times:?}: {tick:?}");
+        // With the first tick at which it is due, as by the controller.
         let renewal = longest(&cluster, A, |it| matches!(it, Output::RenewLifetime { .. }));
-        assert!(renewal <= (timing.keepalive * 2).min(ms(250)) + timing.lease() / 8 + slack, "{times:?}: {renewal:?}");
+        assert!(renewal <= (timing.keepalive * 2).min(ms(250)) + period + slack, "{times:?}: {renewal:?}");
         cluster.fine(0);
         cluster.healthy();
     }
