@@ -66,7 +66,7 @@ impl World {
     }
 
     /// A clone of the controller that is told of all beats before, and judges everything, must make this one alike. It may
-    /// tick the gate more often, and its ledger may have something to say.
+    /// tick the gate more often. Where the ledger's clock, which a pulse holds up, has it say something, nothing is compared.
     fn compare_with_controller(&mut self, node: usize, before: Pulse, out: &[Output]) {
         let machine = &self.site.machines[node];
         let Some(mut twin) = machine.controller.as_ref().filter(|it| it.can_be_cloned()).cloned() else { return };
@@ -74,15 +74,17 @@ impl World {
         twin.handle(now, before.end(), &mut theirs);
         twin.rouse();
         twin.handle(now, Input::Rhythm { at: now }, &mut theirs);
+        if theirs.iter().any(|it| matches!(it, Output::Send { message: Message::Segment(_), .. })) {
+            return;
+        }
         let is_periodic = |it: &Output| {
             matches!(it, Output::GateTick { .. } | Output::VolatileLease { .. } | Output::RenewLifetime { .. })
         };
-        let is_ledgers = |it: &Output| matches!(it, Output::Send { message: Message::Segment(_), .. });
         let texts = |all: &[Output], is_left_out: &dyn Fn(&Output) -> bool| -> Vec<String> {
             all.iter().filter(|it| !is_left_out(it)).map(|it| format!("{it:?}")).collect()
         };
         let (ticks, all) = (texts(out, &|it| !matches!(it, Output::GateTick { .. })), texts(&theirs, &|_| false));
-        let is_same = texts(out, &is_periodic) == texts(&theirs, &|it| is_periodic(it) || is_ledgers(it));
+        let is_same = texts(out, &is_periodic) == texts(&theirs, &is_periodic);
         if !is_same || !ticks.iter().all(|tick| all.contains(tick)) {
             let text = format!("the pulse says {out:?}, the controller {theirs:?}");
             self.complaints.push(Complaint { at: self.site.now, checker: "pulse", text });
