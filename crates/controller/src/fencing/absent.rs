@@ -7,7 +7,7 @@ use crate::fencing::Fencing;
 use crate::{Output, Severity};
 use hearth_config::FenceKind;
 use hearth_membership::Liveness;
-use hearth_types::{FenceId, FenceTask, NodeName, Timestamp};
+use hearth_types::{FenceId, FenceTask, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

@@ -250,6 +250,10 @@ impl Lease {
         if cluster.ledger.has_marks_to_note() {
             return None;
         }
+        // An older version is spoken only for a while after it was heard.
+        if *version != cluster.in_use() || *version != cluster.heartbeat_version(cluster.last_wake_at) {
+            return None;
+        }
         let report = own.peers.first()?;
         let peer = cluster.members.peer(&report.node)?;
         let theirs = peer.last_heartbeat.as_ref()?;

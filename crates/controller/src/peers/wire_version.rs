@@ -100,7 +100,7 @@ impl Cluster {
         (oldest..=newest).contains(&version)
     }
 
-    fn in_use(&self) -> u8 {
+    pub(crate) fn in_use(&self) -> u8 {
         self.record().map_or(OLDEST_VERSION, |record| record.wire_version)
     }
 

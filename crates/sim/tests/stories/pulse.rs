@@ -125,7 +125,8 @@ fn a_pulse_does_not_go_on_after_a_stall() {
 #[test]
 fn in_random_worlds_a_pulse_says_what_the_controller_would() {
     let mut pulsed = 0;
-    for seed in seeds(0..60) {
+    // In the last one an older wire version was heard a while ago.
+    for seed in seeds(0..60).chain([735]) {
         let run = draw(seed, Some(2));
         let mut world = World::new(Layout { pulses: true, ..run.layout }, seed, None);
         for step in &run.steps {
