@@ -18,7 +18,7 @@ impl Members {
         self.answered_since.map_or(ends, |since| ends.min(since + self.params.deadtime))
     }
 
-    /// What the fence devices of a peer say. One that was never heard and is off is waited for no longer than any other.
+    /// What the fence devices of a peer say. One that is off and was never heard gets deadtime, not initdead.
     pub fn called_off(&mut self, node: &NodeName, is_off: bool) {
         if let Some(peer) = self.peers.get_mut(node) {
             peer.is_called_off = is_off && peer.liveness == Liveness::NeverSeen;
