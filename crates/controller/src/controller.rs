@@ -50,7 +50,7 @@ impl Controller {
         node.idle.lasts(now) && node.cluster.is_slight(now, input, node.due.1)
     }
 
-    /// What may beat and hear in place of this node from now on; none: it does not rest, or not so.
+    /// What may beat and hear in place of this node from now on; none: the conditions of R-MEM-11 do not hold.
     pub fn pulse(&self, now: Timestamp) -> Option<Pulse> {
         let Node { idle, lease, cluster, resources, agreement, fx, .. } = &*self.node;
         let said = idle.said.as_ref().filter(|_| idle.lasts(now) && !fx.beat_now && now < self.node.due.0)?;

@@ -26,7 +26,7 @@ pub(crate) struct Idle {
     pub found: bool,
     /// Before that, time alone brings nothing but beats and ticks of the gate.
     pub until: Timestamp,
-    /// The same as long as every peer is heard, and with nothing for the executor to do.
+    /// As `until`, but without the deadlines for silent peers, which a pulse watches itself, and with those of the executor.
     pub undisturbed_until: Timestamp,
     /// The newest heartbeat and its wire version, unless everything was judged since.
     pub said: Option<(u8, Arc<Heartbeat>)>,

@@ -169,7 +169,7 @@ impl Recorder {
         }
     }
 
-    /// No input comes for some seconds, nor a look: hands over everything, unless that was done a moment ago.
+    /// A pulse begins, during which nobody calls [`Recorder::look`]: hands over everything, unless that was done a moment ago.
     pub(crate) fn rests(&mut self, now: Timestamp) {
         if !self.batch.is_empty() && now.since(self.handed_at) >= OLD {
             self.hand_over();

@@ -11,10 +11,10 @@ use hearth_types::{FenceId, FenceTask, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Somebody may switch it on while nobody can go on without it yet.
+/// An answer of "off" is asked for again after this: somebody may switch the machine on before a majority is there.
 const AGAIN: Duration = Duration::from_secs(5);
 
-/// The questions after one machine.
+/// What the devices of one machine were asked.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Asked {
     /// Orders that have not ended, with the positions of their devices.
@@ -60,8 +60,8 @@ impl Fencing {
 
     /// Many devices take one session at a time.
     fn is_free(&self, device: usize) -> bool {
-        let is_checked = self.checks.get(&device).is_none_or(|check| check.running.is_some());
-        !is_checked && !self.absent.values().flat_map(|asked| &asked.open).any(|(_, asked)| *asked == device)
+        let is_being_checked = self.checks.get(&device).is_none_or(|check| check.running.is_some());
+        !is_being_checked && !self.absent.values().flat_map(|asked| &asked.open).any(|(_, asked)| *asked == device)
     }
 
     /// An order has ended: true if it was such a question.

@@ -1,6 +1,6 @@
 //! The pulse: while a pair rests and no lease binds, the driver beats and hears without the controller (R-MEM-11).
 //!
-//! Most of what a beat costs is code that a processor has forgotten since the last one. A pulse says and orders what the
+//! Most of what a beat costs is code that has left the processor's caches since the last one. A pulse says and orders what the
 //! controller would, with a fraction of that code. It judges nothing: whatever is not one more beat of the same ends it, and
 //! the controller is then told what has happened ([`Pulsed`]).
 
@@ -22,9 +22,9 @@ const LONGEST: Duration = Duration::from_secs(10);
 const STEPS_MAX: usize = 256;
 /// Beats by which one link may be behind another one.
 const BEHIND_MAX: u64 = 8;
-/// By so much a beat is moved at most to fall on the peer's, and by an eighth of a keepalive.
+/// A beat this close to the peer's is moved onto it. With a short keepalive the limit is an eighth of that.
 const TOGETHER: Duration = Duration::from_millis(1);
-/// A faster beat brings no more ticks of the gate than these; they stay well within the 100 ms that R-LEASE-10 leaves.
+/// With a shorter keepalive the gate is ticked only this often: well within the 100 ms that R-LEASE-10 leaves.
 const TICKS_APART: Duration = Duration::from_millis(50);
 
 impl Cluster {
@@ -246,7 +246,7 @@ impl Lease {
         if self.term != LeaseTerm::Unbound || !settings.ping_targets.is_empty() {
             return None;
         }
-        // They are written by the ledger's clock, which a pulse holds up.
+        // The marks of the peer's disk are written at a tick of the ledger's clock, which a pulse holds up.
         if cluster.ledger.has_marks_to_note() {
             return None;
         }
@@ -311,7 +311,7 @@ impl Lease {
                 self.beat_at = at;
                 cluster.members.next_message(at);
                 cluster.members.next_sequence();
-                // It has vouched.
+                // Notes when this node last vouched for the peer.
                 cluster.members.reports(at, |_| true);
                 None
             }

@@ -87,7 +87,7 @@ impl Node {
 
     pub(crate) fn handle(&mut self, now: Timestamp, mut input: Input) {
         if let Input::Pulsed(pulsed) = &input {
-            // What is past. The present is judged with the next input.
+            // Only bookkeeping: what is due by now is judged with the next input.
             let mut clock = self.cluster.last_wake_at;
             for step in &pulsed.steps {
                 let Some((at, link, message)) = self.lease.relive(&mut self.cluster, *step) else { continue };

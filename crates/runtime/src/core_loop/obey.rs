@@ -81,9 +81,7 @@ impl Loop {
     pub(super) fn serve(&mut self, output: &Output) {
         match output {
             Output::GateTick { resources, decided_at, hold } => {
-                for news in self.core.gate.tick(resources, *decided_at + *hold) {
-                    self.inputs.push_back(news);
-                }
+                self.inputs.extend(self.core.gate.tick(resources, *decided_at + *hold));
             }
             Output::RenewLifetime { resources, lifetime, not_after } => {
                 self.core.gate.renew(resources.clone(), *lifetime, *not_after);

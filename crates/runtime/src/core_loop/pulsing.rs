@@ -34,7 +34,8 @@ impl Pulsing {
 }
 
 impl Loop {
-    /// Only on the resting thread: beside the other one it would repeat what the controller said last.
+    /// Only on the thread `heartbeat`: while `decisions` has the loop, `heartbeat` would take a pulse for a long decision, and
+    /// repeat the controller's last heartbeat.
     pub(super) fn begin_pulse(&mut self) {
         if self.pulsing.is_some() || self.pace != Pace::Resting || self.more {
             return;
@@ -42,7 +43,7 @@ impl Loop {
         let now = clock::now();
         let is_wanted = now >= self.next_pulse_at && !self.core.recorder.as_ref().is_some_and(|it| it.may_copy(now));
         let Some(pulse) = is_wanted.then(|| self.core.controller.pulse(now)).flatten() else { return };
-        // Where something ends each of them at once, that costs one a beat.
+        // If something ends every pulse at once, no more than two a beat are begun.
         self.next_pulse_at = now + self.core.controller.keepalive() / 2;
         let [Some(own), Some(theirs)] = [&pulse.own, &pulse.theirs].map(|it| Template::of(pulse.version, it)) else {
             return;
