@@ -15,8 +15,10 @@
 //!               ip saddr @leased4 SHUT meta skuid 0-4294967295 drop
 //!               arp saddr ip @leased4 SHUT drop
 //!               icmpv6 type nd-neighbor-advert, target @leased6 SHUT drop }
-//!   chain in-eth0  { type filter hook ingress device eth0 priority -1000; ip daddr != @leased4 return; jump in }
-//!   chain out-eth0 { type filter hook egress device eth0 priority 1000; ip saddr != @leased4 return; jump out }
+//!   chain in-eth0  { type filter hook ingress device eth0 priority -1000;
+//!               ip daddr != BLOCK return; ip daddr != @leased4 return; jump in }
+//!   chain out-eth0 { type filter hook egress device eth0 priority 1000;
+//!               ip saddr != BLOCK return; ip saddr != @leased4 return; jump out }
 //!   chain tick { type filter hook egress device lo priority -1000;
 //!               meta mark 0x4a000000|L<<4   update @armed { NUMBER timeout L/16 } drop
 //!               meta mark 0x4a000000|L<<4|n NUMBER @armed update @alive { 1 timeout n*L/16 } drop }
@@ -24,7 +26,7 @@
 //! ```
 //!
 //! Each rule with SHUT stands there twice: where the address is not in @open4, and where 1 is not in @alive. So a tick costs
-//! the same for one address and for hundreds.
+//! the same for one address and for hundreds. BLOCK is the smallest one that has all of @leased4.
 //!
 //! NUMBER is what follows the packet's header, another one for each tick. A mark counts only where its number was armed a
 //! sixteenth of a lease before at most: whoever arms, reads the clock and marks cannot be late by more, however long it was
@@ -39,8 +41,10 @@
 
 mod cut;
 pub mod relay;
+mod rule;
 
 use super::netlink::{ACK, APPEND, Builder, CREATE, REQUEST};
+use rule::{NETWORK, Rule, TRANSPORT};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -269,7 +273,14 @@ impl Batch {
             for (prefix, hook, priority, address) in ways {
                 let name = format!("{prefix}-{interface}");
                 self.chain(&name, Some((hook, priority, interface)));
-                // Most packets are none of the gate's business, and go through one rule instead of ten.
+                // Most packets are none of the gate's business, and go through one rule instead of ten. The first one needs
+                // no look into a set.
+                if let Some((mask, network)) = block(addresses) {
+                    self.rule(&name, "other networks", |rule| {
+                        let rule = rule.protocol(V4.protocol).load(NETWORK, address, V4.length);
+                        rule.differs(&mask.to_be_bytes(), &network.to_be_bytes()).verdict(libc::NFT_RETURN, None);
+                    });
+                }
                 self.rule(&name, "other addresses", |rule| {
                     let rule = rule.protocol(V4.protocol).load(NETWORK, address, V4.length);
                     rule.lookup(V4.leased, true).verdict(libc::NFT_RETURN, None);
@@ -283,7 +294,8 @@ impl Batch {
         self.rule("tick", "arming", |rule| {
             rule.marked(mark(lease, ARM)).update(ARMED, armed_for(lease)).drop();
         });
-        for (step, span) in holds(lease) {
+        // The longest first: nearly every mark is one of them.
+        for (step, span) in holds(lease).rev() {
             self.rule("tick", "marks", |rule| {
                 rule.marked(mark(lease, step)).lookup(ARMED, false).constant(ALL).update(ALIVE, span).drop();
             });
@@ -317,6 +329,14 @@ impl Batch {
             rule.protocol(V6.protocol).icmp6(136).shut(shut, V6, TRANSPORT, 8).drop();
         });
     }
+}
+
+/// Mask and first address of the smallest block that has all of these of IPv4.
+fn block(addresses: &BTreeSet<IpAddr>) -> Option<(u32, u32)> {
+    let mut numbers = addresses.iter().filter_map(|ip| if let IpAddr::V4(ip) = ip { Some(ip.to_bits()) } else { None });
+    let first = numbers.next()?;
+    let free = u32::BITS - (first ^ numbers.next_back().unwrap_or(first)).leading_zeros();
+    u32::MAX.checked_shl(free).map(|mask| (mask, first & mask))
 }
 
 /// Why an address must not answer.
@@ -353,133 +373,19 @@ fn sixteenths(lease: Duration, count: u32) -> Duration {
     Duration::from_millis((lease.as_millis() * u128::from(count) / 16) as u64)
 }
 
-const NETWORK: u32 = 1;
-const TRANSPORT: u32 = 2;
-const VALUE: u16 = 1;
-const REGISTER: u32 = 1;
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Expressions of a rule.
-struct Rule(Builder);
-
-impl Rule {
-    fn expression(&mut self, name: &str, body: impl FnOnce(&mut Builder)) -> &mut Rule {
-        self.0.nest(ELEMENT, |expression| {
-            expression.text(1, name);
-            expression.nest(2, body);
-        });
-        self
-    }
-
-    fn meta(&mut self, key: u32, value: &[u8]) -> &mut Rule {
-        self.expression("meta", |data| {
-            data.number(1, REGISTER);
-            data.number(2, key);
-        });
-        self.equals(value)
-    }
-
-    fn equals(&mut self, value: &[u8]) -> &mut Rule {
-        self.expression("cmp", |data| {
-            data.number(1, REGISTER);
-            data.number(2, libc::NFT_CMP_EQ as u32);
-            data.nest(3, |inner| inner.attribute(VALUE, value));
-        })
-    }
-
-    fn protocol(&mut self, ethertype: u16) -> &mut Rule {
-        self.meta(libc::NFT_META_PROTOCOL as u32, &ethertype.to_be_bytes())
-    }
-
-    /// A packet of ours with that mark; its number is in the register.
-    fn marked(&mut self, mark: u32) -> &mut Rule {
-        let rule = self.meta(libc::NFT_META_MARK as u32, &mark.to_ne_bytes()).protocol(V4.protocol);
-        rule.load(NETWORK, HEADER, NUMBER)
-    }
-
-    fn constant(&mut self, number: u32) -> &mut Rule {
-        self.expression("immediate", |data| {
-            data.number(1, REGISTER);
-            data.nest(2, |inner| inner.attribute(VALUE, &number.to_ne_bytes()));
-        })
-    }
-
-    /// ICMPv6 of that type, also behind extension headers.
-    fn icmp6(&mut self, kind: u8) -> &mut Rule {
-        self.meta(libc::NFT_META_L4PROTO as u32, &[libc::IPPROTO_ICMPV6 as u8]);
-        self.load(TRANSPORT, 0, 1).equals(&[kind])
-    }
-
-    fn load(&mut self, base: u32, offset: u32, length: u32) -> &mut Rule {
-        self.expression("payload", |data| {
-            data.number(1, REGISTER);
-            data.number(2, base);
-            data.number(3, offset);
-            data.number(4, length);
-        })
-    }
-
-    fn lookup(&mut self, set: &str, inverted: bool) -> &mut Rule {
-        self.expression("lookup", |data| {
-            data.text(1, set);
-            data.number(2, REGISTER);
-            if inverted {
-                data.number(5, 1);
-            }
-        })
-    }
-
-    /// The address at that place is leased and shut.
-    fn shut(&mut self, shut: Shut, family: Family, base: u32, offset: u32) -> &mut Rule {
-        self.load(base, offset, family.length).lookup(family.leased, false);
-        match shut {
-            Shut::Address => self.load(base, offset, family.length).lookup(family.open, true),
-            Shut::All => self.constant(ALL).lookup(ALIVE, true),
-        }
-    }
-
-    /// The address is one of this machine: a node that routes or bridges must pass the owner's traffic.
-    fn local(&mut self, destination: bool) -> &mut Rule {
-        const ADDRESS_TYPE: u32 = 3;
-        self.expression("fib", |data| {
-            data.number(1, REGISTER);
-            data.number(2, ADDRESS_TYPE);
-            data.number(3, if destination { 2 } else { 1 });
-        });
-        self.equals(&u32::from(libc::RTN_LOCAL).to_ne_bytes())
-    }
-
-    /// A program of this machine sends it: a rule ends at this question where a packet has no socket.
-    fn sent_here(&mut self) -> &mut Rule {
-        self.expression("meta", |data| {
-            data.number(1, REGISTER);
-            data.number(2, libc::NFT_META_SKUID as u32);
-        })
-    }
-
-    fn update(&mut self, set: &str, timeout: Duration) -> &mut Rule {
-        self.expression("dynset", |data| {
-            data.text(1, set);
-            data.number(3, libc::NFT_DYNSET_OP_UPDATE as u32);
-            data.number(4, REGISTER);
-            data.attribute(6, &(timeout.as_millis() as u64).to_be_bytes());
-        })
-    }
-
-    fn drop(&mut self) -> &mut Rule {
-        self.verdict(libc::NF_DROP, None)
-    }
-
-    fn verdict(&mut self, code: i32, chain: Option<&str>) -> &mut Rule {
-        self.expression("immediate", |data| {
-            data.number(1, 0);
-            data.nest(2, |inner| {
-                inner.nest(2, |verdict| {
-                    verdict.number(1, code as u32);
-                    if let Some(chain) = chain {
-                        verdict.text(2, chain);
-                    }
-                });
-            });
-        })
+    /// Harm: a leased address lies outside of the block, and answers on a machine that has lost it.
+    #[test]
+    fn the_block_has_every_address_and_is_the_smallest() {
+        let of = |texts: &[&str]| block(&texts.iter().map(|text| text.parse().unwrap()).collect());
+        assert_eq!(of(&["10.0.0.50"]), Some((0xffff_ffff, 0x0a00_0032)));
+        assert_eq!(of(&["10.0.0.51", "fd00::1", "10.0.0.50"]), Some((0xffff_fffe, 0x0a00_0032)));
+        assert_eq!(of(&["10.0.0.255", "10.0.1.0", "10.0.0.7"]), Some((0xffff_fe00, 0x0a00_0000)));
+        assert_eq!(of(&["10.0.0.1", "127.0.0.1"]), Some((0x8000_0000, 0)));
+        assert_eq!(of(&["10.0.0.1", "192.0.2.1"]), None);
+        assert_eq!(of(&["fd00::1"]), None);
     }
 }

@@ -39,13 +39,22 @@ struct Marker {
     socket: Socket,
     /// Of the last tick. The first one is drawn: a mark of a daemon before, however late, is none of ours.
     number: u32,
+    /// Its packet, which ends with the number.
+    frame: Vec<u8>,
 }
 
 impl Marker {
+    fn begin_tick(&mut self) {
+        self.number = self.number.wrapping_add(1);
+        if let Some(end) = self.frame.last_chunk_mut() {
+            *end = self.number.to_ne_bytes();
+        }
+    }
+
     /// Sends it. A rule drops what it takes, and the kernel says so.
-    fn is_taken(&self, frame: &[u8], mark: u32, exit: &SockAddr) -> io::Result<bool> {
+    fn is_taken(&self, mark: u32, exit: &SockAddr) -> io::Result<bool> {
         self.socket.set_mark(mark)?;
-        match self.socket.send_to(frame, exit) {
+        match self.socket.send_to(&self.frame, exit) {
             Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => Ok(true),
             Err(error) => Err(error),
             Ok(_) => Ok(false),
@@ -56,7 +65,7 @@ impl Marker {
 impl Ticker {
     pub(super) fn new(lease: Duration) -> io::Result<Ticker> {
         let number = RandomState::new().hash_one(LOOPBACK) as u32;
-        let marker = Marker { socket: packet::sender()?, number };
+        let marker = Marker { socket: packet::sender()?, number, frame: packet::tick(number) };
         let ticker = Ticker {
             marker: Arc::new(Mutex::new(marker)),
             exit: packet::exit(LOOPBACK, packet::IPV4),
@@ -77,16 +86,15 @@ impl Ticker {
     pub fn tick(&self, left: &dyn Fn() -> Duration) -> io::Result<Ticked> {
         let lease = Duration::from_nanos(self.lease_ns.load(Ordering::SeqCst));
         let mut marker = self.marker.lock().unwrap_or_else(PoisonError::into_inner);
-        marker.number = marker.number.wrapping_add(1);
-        let frame = packet::tick(marker.number);
-        if !marker.is_taken(&frame, rules::mark(lease, rules::ARM), &self.exit)? {
+        marker.begin_tick();
+        if !marker.is_taken(rules::mark(lease, rules::ARM), &self.exit)? {
             return Err(absent());
         }
         let left = left().saturating_sub(rules::armed_for(lease));
         let Some((step, span)) = rules::holds(lease).rev().find(|(_, span)| *span <= left) else {
             return Ok(Ticked::Short);
         };
-        let taken = marker.is_taken(&frame, rules::mark(lease, step), &self.exit)?;
+        let taken = marker.is_taken(rules::mark(lease, step), &self.exit)?;
         Ok(if taken { Ticked::For(span) } else { Ticked::Late })
     }
 }

@@ -13,9 +13,8 @@
 //! rule decides for each: a program here gets it, or the socket that listens for such packets. Connections that stand come to
 //! their end here while the address is here.
 
-use super::{
-    Batch, CREATE, Family, INGRESS, InFamily, NETWORK, NEW_SET, REGISTER, Rule, SET_NAME, TRANSPORT, V4, V6, VALUE,
-};
+use super::rule::{NETWORK, REGISTER, Rule, TRANSPORT, VALUE};
+use super::{Batch, CREATE, Family, INGRESS, InFamily, NEW_SET, SET_NAME, V4, V6};
 
 pub const TABLE: &str = "hearth-relay";
 /// The table ends with the socket that made it: a daemon that dies keeps nothing from this machine.
@@ -75,18 +74,7 @@ impl Rule {
         const SYN: u8 = 0x02;
         const SYN_RST_ACK: u8 = 0x16;
         self.meta(libc::NFT_META_L4PROTO as u32, &[libc::IPPROTO_TCP as u8]).load(TRANSPORT, FLAGS_AT, 1);
-        self.expression("bitwise", |data| {
-            data.number(1, REGISTER);
-            data.number(2, REGISTER);
-            data.number(3, 1);
-            data.nest(4, |inner| inner.attribute(VALUE, &[SYN_RST_ACK]));
-            data.nest(5, |inner| inner.attribute(VALUE, &[0]));
-        });
-        self.expression("cmp", |data| {
-            data.number(1, REGISTER);
-            data.number(2, libc::NFT_CMP_NEQ as u32);
-            data.nest(3, |inner| inner.attribute(VALUE, &[SYN]));
-        })
+        self.differs(&[SYN_RST_ACK], &[SYN])
     }
 
     fn for_another_host(&mut self) -> &mut Rule {
