@@ -25,6 +25,8 @@ pub struct Unstopped {
     fences: BTreeMap<usize, u32>,
     /// Runs that leave in order.
     leaving: BTreeMap<usize, u64>,
+    /// Machines of which a copy runs: nobody heeds either.
+    clones: BTreeSet<usize>,
 }
 
 impl Checker for Unstopped {
@@ -35,6 +37,9 @@ impl Checker for Unstopped {
     fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
         if let Seen::Act(Act::Stop(node)) = seen {
             self.leaving.insert(*node, site.machines[*node].run);
+        }
+        if let Seen::Act(Act::Clone(node, there)) = seen {
+            _ = if *there { self.clones.insert(*node) } else { self.clones.remove(node) };
         }
         if let Seen::OpEnded { node, op, outcome } = seen
             && op.action == OpAction::Stop
@@ -87,7 +92,10 @@ impl Unstopped {
         let nodes: BTreeSet<usize> = self.stuck.keys().chain(self.failing.keys()).map(|(node, _)| *node).collect();
         // Where two machines hold something, or say so, nobody is turned off.
         let alone = nodes.len() == 1;
-        let calm = alone && site.cleared_at.is_none() && nodes.iter().all(|node| is_calm(site, *node));
+        let calm = alone
+            && self.clones.is_empty()
+            && site.cleared_at.is_none()
+            && nodes.iter().all(|node| is_calm(site, *node));
         for ((node, resource), (_, since)) in &mut self.stuck {
             let limit = self.fences.get(node).is_none_or(|fences| *fences < FENCES_MAX);
             if !calm || !limit || !is_wanted(site, resource) {
