@@ -1,8 +1,8 @@
 //! Things befall a pair that nobody has asked anything for a while, and that beats by its pulse (R-MEM-11).
 
-use crate::bench::{Bench, DEADTIME, NONE, RESTS_AFTER, ms};
+use crate::bench::{ADDRESS_LINE, Bench, DEADTIME, NONE, RESTS_AFTER, UDP, ms};
 use hearth_controller::{Input, PulseStep};
-use hearth_lab::{Net, now};
+use hearth_lab::{Files, Net, now};
 use hearth_recording::Replay;
 
 /// How many heartbeats of that machine a pulse has made, by its recordings, all of which replay as they were.
@@ -41,6 +41,21 @@ fn the_address_is_served_through_a_rest_a_cut_path_and_a_killed_daemon() {
     bench.says_nothing(&sample, NONE, 0);
     assert_eq!(sample.owners.order(), ["a"]);
     assert!(pulsed(&bench, "a") > 5 && pulsed(&bench, "b") > 5, "no pulse has run");
+}
+
+/// Harm: a standby that does not wake for packets leaves some unread, and takes a path or its peer for lost.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_standby_that_reads_only_with_its_beats_takes_over_when_it_is_told() {
+    let mut files = Files { haresources: ADDRESS_LINE.into(), ..Files::default() };
+    files.ha_cf = files.ha_cf.replace("keepalive 50ms", "keepalive 10ms");
+    let bench = Bench::cold(files, UDP).warm();
+    let from = bench.watch(RESTS_AFTER + 2 * DEADTIME);
+    bench.order("a", &["standby"]);
+    bench.served_by("b", from);
+    let sample = bench.sample(from, bench.watch(2 * DEADTIME));
+    assert_eq!(sample.owners.order(), ["a", "b"]);
+    assert!(!bench.cluster.log("b", usize::MAX).contains("event=link-died") && pulsed(&bench, "b") > 20);
 }
 
 /// R-MEM-5. Harm: a thawed owner goes on with its pulse, and opens its gate beside the next one.

@@ -10,6 +10,7 @@ mod pulsing;
 use crate::clock;
 use crate::control::hidden;
 use crate::gatekeeper::Gatekeeper;
+use crate::media::Media;
 use crate::messages::{Mailbox, News, Persist, Reloaded, ToMain};
 use crate::peers::PeerAddresses;
 use crate::recorder::Recorder;
@@ -20,11 +21,10 @@ use crate::signers::Signers;
 use crate::threads::Priority;
 use crate::voice::{SharedVoice, Voice};
 use crate::volatile::LeaseFile;
-use crate::waiting::Waiting;
+use crate::waiting::{Ready, Waiting};
 use crate::watchdog::WatchdogThread;
 use hearth_controller::{Controller, Input, Next, Output, PersistBarrier};
 use hearth_types::Timestamp;
-use pulsing::Pulsing;
 use std::collections::VecDeque;
 use std::os::fd::AsFd;
 use std::sync::mpsc;
@@ -67,7 +67,6 @@ pub(crate) struct Loop {
     refused: RefusedCount,
     signers: Signers,
     rhythm: Rhythm,
-    pulsing: Option<Pulsing>,
     /// No pulse begins before.
     next_pulse_at: Timestamp,
     inputs: VecDeque<Input>,
@@ -100,7 +99,6 @@ impl Loop {
             refused: RefusedCount::default(),
             signers: Signers::default(),
             rhythm: Rhythm::default(),
-            pulsing: None,
             next_pulse_at: Timestamp::ZERO,
             inputs: VecDeque::new(),
             out: Vec::new(),
@@ -134,19 +132,15 @@ impl Loop {
             self.take(news);
         }
         while !self.halted {
-            while let Some(input) = self.inputs.pop_front() {
-                self.feed(input);
-            }
+            self.feed_inputs();
             let is_calm = |at: Timestamp| pace == Pace::Deciding && clock::now().since(at) > CALM;
             if self.stirred_at.is_none_or(is_calm) {
                 break;
             }
-            self.begin_pulse();
-            self.wait()?;
-            if !self.pulse() {
-                self.end_pulse();
-                self.turn();
+            if !self.pulse()? {
+                self.wait()?;
             }
+            self.turn();
         }
         Ok(())
     }
@@ -296,8 +290,13 @@ impl Loop {
         self.core.voice.take().changes.extend(opened);
     }
 
+    fn feed_inputs(&mut self) {
+        while let Some(input) = self.inputs.pop_front() {
+            self.feed(input);
+        }
+    }
+
     fn feed(&mut self, input: Input) {
-        self.end_pulse();
         let now = clock::now();
         let is_slight = self.core.controller.is_slight(now, &input)
             && self.core.gate.is_slight()
@@ -313,25 +312,36 @@ impl Loop {
     }
 
     fn wait(&mut self) -> std::io::Result<()> {
-        let voice = self.core.voice.take();
-        let (own, recording) = match &self.pulsing {
-            Some(it) => (Some(it.pulse.next_deadline()), None),
-            None => (
-                self.core.controller.next_deadline().map(|(due, _)| due),
-                self.core.recorder.as_ref().and_then(Recorder::next_deadline),
-            ),
-        };
-        let due = [own, voice.media.next_deadline(), self.refused.next_deadline(), recording];
+        let shared = self.core.voice.clone();
+        let voice = shared.take();
+        let own = self.core.controller.next_deadline().map(|(due, _)| due);
+        let due = [own, self.others_due(&voice.media), self.core.recorder.as_ref().and_then(Recorder::next_deadline)];
         let only_looks = self.more || !voice.changes.is_empty();
-        self.waiting.follow((self.core.mailbox.as_fd(), self.core.gate.as_fd()), &voice.media)?;
+        self.follow(&voice.media)?;
         drop(voice);
         let ready = self.waiting.wait(due.into_iter().flatten().min(), only_looks)?;
-        self.core.voice.take().media.set_readable(ready.ports);
+        self.note_ready(ready, &mut shared.take().media);
+        Ok(())
+    }
+
+    /// When the media or the count of refused packets want a turn.
+    fn others_due(&self, media: &Media) -> Option<Timestamp> {
+        match (media.next_deadline(), self.refused.next_deadline()) {
+            (Some(one), Some(other)) => Some(one.min(other)),
+            (one, other) => one.or(other),
+        }
+    }
+
+    fn follow(&mut self, media: &Media) -> std::io::Result<()> {
+        self.waiting.follow((self.core.mailbox.as_fd(), self.core.gate.as_fd()), media)
+    }
+
+    fn note_ready(&mut self, ready: Ready, media: &mut Media) {
+        media.set_readable(ready.ports);
         // News that were left for this turn may have no wake of their own any more.
         self.has_news = ready.news || self.more;
         if ready.gate {
             self.core.gate.set_touched();
         }
-        Ok(())
     }
 }

@@ -6,6 +6,8 @@ use crate::clock;
 use crate::media::Media;
 use crate::sys::Epoll;
 use hearth_types::Timestamp;
+use nix::errno::Errno;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::time::TimeSpec;
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 use std::io;
@@ -70,6 +72,22 @@ impl Waiting {
             port => ready.ports |= 1 << (port - MEDIA),
         })?;
         Ok(ready)
+    }
+
+    /// Waits until `due` at the latest, and not for packets.
+    pub(crate) fn wait_deaf(
+        &mut self,
+        due: Timestamp,
+        (news, gate): (BorrowedFd<'_>, Option<BorrowedFd<'_>>),
+    ) -> io::Result<Ready> {
+        self.arm(Some(due))?;
+        let mut sources = [self.timer.as_fd(), news, gate.unwrap_or(news)].map(|it| PollFd::new(it, PollFlags::POLLIN));
+        match poll(&mut sources, PollTimeout::NONE) {
+            Ok(_) | Err(Errno::EINTR) => {}
+            Err(error) => return Err(error.into()),
+        }
+        let [_, news, other] = sources.map(|source| source.any().unwrap_or(true));
+        Ok(Ready { news, gate: other && gate.is_some(), ports: 0 })
     }
 
     /// Begins anew: a socket that was closed may have left its number to another one.

@@ -58,6 +58,8 @@ pub struct Machine {
     pub controller: Option<Controller>,
     /// What stands in for it at rest.
     pub pulse: Option<Pulse>,
+    /// Packets for which that has not woken.
+    pub unread: Vec<Input>,
     /// Its clock.
     pub clock: Clock,
     /// How often a daemon was started here.
@@ -125,6 +127,8 @@ pub struct Machine {
     pub heard_from: Vec<u128>,
     /// The same since it has power.
     pub heard_since_boot: u128,
+    /// Whom a fence device has called off since then.
+    pub told_off_since_boot: u128,
     /// Its power switch.
     pub switch: SwitchMode,
     /// The strips of its two power supplies.
@@ -184,6 +188,7 @@ impl Machine {
             told_epoch: 0,
             controller: None,
             pulse: None,
+            unread: Vec::new(),
             clock,
             run: 0,
             powered: false,
@@ -216,6 +221,7 @@ impl Machine {
             asking: false,
             heard_from: vec![0; links],
             heard_since_boot: 0,
+            told_off_since_boot: 0,
             switch: SwitchMode::Works,
             strips: [Strip { on: true, mode: SwitchMode::Works }; 2],
             dark: false,
@@ -283,6 +289,7 @@ impl Machine {
     /// The daemon is gone at this moment: what was not durable is lost, a write under way may be torn.
     pub fn lose_daemon(&mut self) {
         (self.controller, self.pulse) = (None, None);
+        self.unread.clear();
         self.frozen = false;
         self.drowsy = false;
         self.due = None;

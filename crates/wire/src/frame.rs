@@ -334,7 +334,9 @@ impl KeyRing {
             return Err(Refusal::OtherCluster);
         }
         let index = bytes[KEY_AT];
-        let key = self.keys.get(&index).ok_or(Refusal::UnknownKey(index))?;
+        // Nearly always the one that signs, which a beat has in the caches anyway.
+        let key = if index == self.signing { Some(&self.signer) } else { self.keys.get(&index) };
+        let key = key.ok_or(Refusal::UnknownKey(index))?;
         let head = HEADER_LENGTH + if key.method().encrypts() { MARK_LENGTH } else { 0 };
         let tag_at = bytes.len().checked_sub(key.method().tag_length()).filter(|at| *at >= head);
         let (signed, tag) = bytes.split_at(tag_at.ok_or(Refusal::Short)?);

@@ -17,15 +17,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The controller makes a beat itself after this time: the ledger's clock and the recording go on then.
-const LONGEST: Duration = Duration::from_secs(10);
-/// And after so many steps, which it takes in within some tenths of a millisecond.
-const STEPS_MAX: usize = 256;
+const LONGEST: Duration = Duration::from_secs(30);
+/// And after so many steps, which it takes in within about half a millisecond.
+const STEPS_MAX: usize = 512;
 /// Beats by which one link may be behind another one.
 const BEHIND_MAX: u64 = 8;
 /// A beat this close to the peer's is moved onto it. With a short keepalive the limit is an eighth of that.
 const TOGETHER: Duration = Duration::from_millis(1);
 /// With a shorter keepalive the gate is ticked only this often: well within the 100 ms that R-LEASE-10 leaves.
 const TICKS_APART: Duration = Duration::from_millis(50);
+/// For so long a packet may lie unread, where that saves a wake-up with every beat.
+const UNREAD_MAX: Duration = Duration::from_millis(10);
+/// Not during its first steps: a pulse may begin between two messages of a move.
+const STEPS_WATCHED: usize = 24;
 
 impl Cluster {
     fn pulse_tick_period(&self) -> Duration {
@@ -99,7 +103,8 @@ pub struct Pulse {
     lifetime: Duration,
     tick_period: Duration,
     renew_period: Duration,
-    serving: Arc<BTreeSet<ResourceId>>,
+    /// None: no address.
+    serving: Option<Arc<BTreeSet<ResourceId>>>,
     /// The peer's heartbeat is what wakes this node for its own.
     follows: bool,
     /// When the controller has something to judge.
@@ -126,6 +131,17 @@ impl Pulse {
     /// When the next heartbeat is due.
     pub fn next_beat_at(&self) -> Timestamp {
         self.done.next_beat_at
+    }
+
+    /// Whether a packet has to wake this node. If not, it is soon enough to read them all before each [`Pulse::act`].
+    pub fn listens(&self) -> bool {
+        let is_young = self.done.steps.len() < STEPS_WATCHED;
+        self.follows || is_young || self.keepalive > UNREAD_MAX || self.warntime <= self.quiet + self.keepalive
+    }
+
+    /// Whether it has a gate to tick and lifetimes to renew.
+    pub fn serves(&self) -> bool {
+        self.serving.is_some()
     }
 
     /// The newest heartbeat of this node, and when it was made; none: it was the controller's.
@@ -164,7 +180,8 @@ impl Pulse {
 
     /// Appends what is due for the addresses, and says what is for the wire.
     pub fn act(&mut self, now: Timestamp, out: &mut Vec<Output>) -> PulseTurn {
-        let is_soon = self.follows && now + self.together >= self.done.next_beat_at;
+        // Twice that: the timer was set by the peer's last heartbeat, which may have been late by as much.
+        let is_soon = self.follows && now + self.together + self.together >= self.done.next_beat_at;
         let is_woken = is_soon && now.since(self.heard_at) < self.together;
         if is_woken {
             self.done.next_beat_at = self.done.next_beat_at.min(now);
@@ -194,12 +211,13 @@ impl Pulse {
 
     /// As [`Lease::serve`] where no lease binds.
     fn serve(&mut self, now: Timestamp, out: &mut Vec<Output>) {
-        let (resources, until) = (self.serving.clone(), now + self.lease);
-        out.push(Output::GateTick { resources, decided_at: now, hold: self.lease });
+        let Some(serving) = &self.serving else { return };
+        let until = now + self.lease;
+        out.push(Output::GateTick { resources: serving.clone(), decided_at: now, hold: self.lease });
         out.push(Output::VolatileLease { until });
         (self.done.ticked_at, self.next_tick_at) = (Some(now), now + self.tick_period);
         if self.next_tick_at > self.next_renew_at + self.together {
-            let (resources, lifetime) = (self.serving.clone(), self.lifetime);
+            let (resources, lifetime) = (serving.clone(), self.lifetime);
             out.push(Output::RenewLifetime { resources, lifetime, not_after: until });
             (self.done.renewed_at, self.next_renew_at) = (Some(now), now + self.renew_period);
         }
@@ -207,7 +225,7 @@ impl Pulse {
 
     /// Whether the next beat would be too late for the gate. One that is as good as on time saves a wake-up.
     fn tick_cannot_wait(&self) -> bool {
-        !self.serving.is_empty() && self.next_tick_at + self.together + self.together < self.done.next_beat_at
+        self.serves() && self.next_tick_at + self.together + self.together < self.done.next_beat_at
     }
 
     /// Nothing is to be judged: no deadline of the controller, no stall of this node (R-MEM-5), no late peer (R-MEM-2).
@@ -274,6 +292,7 @@ impl Lease {
         let paths = up().map(|(id, it)| Path { links: lines(*id), sequence: it.newest(), heard_at: it.last_heard_at });
         let (timing, next_beat_at) = (settings.timing, cluster.next_keepalive_at);
         let stale_at = ledger_at.before(cluster.ledger_period()) + LONGEST;
+        let steps = Vec::with_capacity(STEPS_MAX + 2 * settings.media.len());
         let mut pulse = Pulse {
             version: *version,
             own: own.clone(),
@@ -286,7 +305,7 @@ impl Lease {
             lifetime: cluster.lifetime(),
             tick_period: cluster.pulse_tick_period(),
             renew_period: cluster.renew_period(),
-            serving: self.held_addresses(resources),
+            serving: Some(self.held_addresses(resources)).filter(|held| !held.is_empty()),
             // The one that serves more has more to do with each beat, and is woken only once for it.
             follows: (own.gated.len(), &own.from) > (theirs.gated.len(), &theirs.from),
             ends_at,
@@ -298,7 +317,7 @@ impl Lease {
             newest: peer.newest,
             heard_at: peer.last_heard_at,
             paths: paths.collect(),
-            done: Pulsed { woke_at: cluster.last_wake_at, next_beat_at, ..Pulsed::default() },
+            done: Pulsed { steps, woke_at: cluster.last_wake_at, next_beat_at, ..Pulsed::default() },
         };
         pulse.follow();
         (pulse.is_heard(cluster.last_wake_at) && next_beat_at < pulse.stale_at).then_some(pulse)

@@ -1,35 +1,58 @@
-//! Packets become inputs, or steps of the pulse.
+//! Packets become inputs.
 
 use super::{Loop, Pace};
 use crate::clock;
 use crate::media::{Arrival, Source};
 use crate::peers::PeerAddresses;
-use crate::rhythm::{self, Own, Rhythm};
+use crate::refused::RefusedCount;
+use crate::rhythm::{Own, Rhythm};
 use crate::signers::Signers;
 use crate::voice::Voice;
 use hearth_controller::Input;
-use hearth_types::Timestamp;
-use hearth_wire::{Heartbeat, KeyRing, Message};
+use hearth_types::{LinkId, Timestamp};
+use hearth_wire::{Heartbeat, KeyRing, Message, Refusal};
 use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Packets looked at between two looks at the clock: 64 forged ones cost about 20 us.
 const PACKETS: usize = 64;
 /// The same at rest. More at once are a flood or a transfer, and go to the other thread.
-const PACKETS_AT_REST: usize = 16;
+pub(super) const PACKETS_AT_REST: usize = 16;
 
-/// What the driver itself keeps of heartbeats: from where they come, with which key, and when.
-struct Listeners<'a> {
+/// Who is told of packets: the controller, and what the driver itself keeps of them.
+pub(super) struct Listeners<'a> {
+    pub(super) inputs: &'a mut VecDeque<Input>,
     peers: &'a mut PeerAddresses,
     signers: &'a mut Signers,
     rhythm: &'a mut Rhythm,
-    keepalive: Duration,
-    next_beat_at: Timestamp,
+    refused: &'a mut RefusedCount,
+    pub(super) keepalive: Duration,
+    pub(super) next_beat_at: Timestamp,
 }
 
 impl Listeners<'_> {
-    fn heard(&mut self, heartbeat: &Heartbeat, arrival: &Arrival<'_>, inputs: &mut VecDeque<Input>) {
-        let Listeners { peers, signers, rhythm, keepalive, next_beat_at } = self;
+    /// Takes a packet, by what the keys have made of it.
+    pub(super) fn take(&mut self, arrival: Arrival<'_>, opened: Result<(LinkId, Message), Refusal>) {
+        let (size, received_at) = (arrival.bytes.len() as u32, arrival.received_at);
+        match opened {
+            // On a network all hear what is for one: the others do not wake for it.
+            Ok((_, Message::Segment(segment))) if segment.to != *self.peers.local() => {}
+            Ok((named, message)) => {
+                if let Message::Heartbeat(heartbeat) = &message {
+                    self.heard(heartbeat, &arrival);
+                }
+                self.inputs.push_back(Input::Packet { link: arrival.links.of(named), message, size, received_at });
+            }
+            Err(refusal) => {
+                self.inputs.extend(self.peers.refused(received_at, refusal, arrival.bytes, &arrival.source));
+                self.refused.count(arrival.links.first(), refusal, arrival.source);
+            }
+        }
+    }
+
+    /// Notes from where a heartbeat came, with which key, and when.
+    pub(super) fn heard(&mut self, heartbeat: &Heartbeat, arrival: &Arrival<'_>) {
+        let Listeners { inputs, peers, signers, rhythm, keepalive, next_beat_at, .. } = self;
         if let Some(input) = peers.of(heartbeat, &arrival.source) {
             inputs.push_back(input);
         }
@@ -44,58 +67,24 @@ impl Listeners<'_> {
 }
 
 impl Loop {
+    pub(super) fn listeners(&mut self, keepalive: Duration, next_beat_at: Timestamp) -> Listeners<'_> {
+        let Loop { inputs, signers, rhythm, refused, core, .. } = self;
+        Listeners { inputs, peers: &mut core.peers, signers, rhythm, refused, keepalive, next_beat_at }
+    }
+
     /// Whether more may wait.
     pub(super) fn packets(&mut self) -> bool {
-        let mut voice = self.core.voice.take();
+        let shared = self.core.voice.clone();
+        let mut voice = shared.take();
         let Voice { media, ring, changes, .. } = &mut *voice;
-        let (refused, inputs, pulsing) = (&mut self.refused, &mut self.inputs, &mut self.pulsing);
         let most = if self.pace == Pace::Resting { PACKETS_AT_REST } else { PACKETS };
-        let controller = &self.core.controller;
-        let mut listeners = Listeners {
-            peers: &mut self.core.peers,
-            signers: &mut self.signers,
-            rhythm: &mut self.rhythm,
-            keepalive: controller.keepalive(),
-            next_beat_at: pulsing.as_ref().map_or(controller.next_beat_at(), |it| it.pulse.next_beat_at()),
-        };
-        let now = clock::now();
-        let more = media.receive(now, most, changes, &mut |arrival| {
-            let (size, received_at) = (arrival.bytes.len() as u32, arrival.received_at);
-            let mut known = Ok(None);
-            if let Some(it) = pulsing.as_mut().filter(|_| inputs.is_empty()) {
-                known = ring.open_like(&it.theirs, arrival.bytes);
-                if let Ok(Some((named, numbers))) = known {
-                    let link = arrival.links.of(named);
-                    let is_apart = rhythm::is_apart(listeners.keepalive, listeners.next_beat_at, received_at);
-                    if it.is_new(&arrival) || is_apart {
-                        listeners.heard(&it.pulse.theirs, &arrival, inputs);
-                    }
-                    if !inputs.is_empty() || !it.pulse.hear(now.max(received_at), link, numbers, received_at) {
-                        let message = Message::Heartbeat(it.pulse.theirs.with(numbers).into());
-                        inputs.push_back(Input::Packet { link, message, size, received_at });
-                    }
-                    return;
-                }
-            }
-            match known.and_then(|_| ring.open(arrival.bytes)) {
-                // On a network all hear what is for one: the others do not wake for it.
-                Ok((_, Message::Segment(segment))) if segment.to != *listeners.peers.local() => {}
-                Ok((named, message)) => {
-                    if let Message::Heartbeat(heartbeat) = &message {
-                        listeners.heard(heartbeat, &arrival, inputs);
-                    }
-                    inputs.push_back(Input::Packet { link: arrival.links.of(named), message, size, received_at });
-                }
-                Err(refusal) => {
-                    inputs.extend(listeners.peers.refused(received_at, refusal, arrival.bytes, &arrival.source));
-                    refused.count(arrival.links.first(), refusal, arrival.source);
-                }
-            }
+        let mut listeners = self.listeners(self.core.controller.keepalive(), self.core.controller.next_beat_at());
+        let more = media.receive(clock::now(), most, changes, &mut |arrival| {
+            let opened = ring.open(arrival.bytes);
+            listeners.take(arrival, opened);
         });
         drop(voice);
-        while let Some(input) = self.inputs.pop_front() {
-            self.feed(input);
-        }
+        self.feed_inputs();
         more
     }
 }

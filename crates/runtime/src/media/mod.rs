@@ -101,6 +101,8 @@ struct Lane {
     /// The first line of its path: packets of all of them are numbered so.
     path: LinkId,
     medium: Medium,
+    /// A ucast line that names an address of this machine carries nothing, so that the file is equal on all nodes.
+    leads_here: bool,
     /// The last packet, where the kernel hands us a copy of it: known without looking into it. (A filter in the kernel
     /// would count each as an error of UDP.)
     looped: Option<Vec<u8>>,
@@ -122,8 +124,6 @@ struct Port {
 pub(crate) struct Media {
     ports: Vec<Port>,
     beats: Own,
-    /// Addresses of this machine: a ucast line that names one carries nothing, so that the file is equal on all nodes.
-    own: BTreeSet<IpAddr>,
     /// Where `receive` goes on, so that one flooded port does not starve the next.
     turn: usize,
     room: Room,
@@ -139,7 +139,8 @@ impl Media {
             let looped = matches!(medium, Medium::Bcast { .. } | Medium::Mcast { .. } | Medium::Mcast6 { .. });
             let looped = looped.then(Vec::new);
             let path = LinkId(hearth_config::path(media, number).unwrap_or(number) as u8);
-            let lane = Lane { link: LinkId(number as u8), path, medium: medium.clone(), looped, trouble };
+            let link = LinkId(number as u8);
+            let lane = Lane { link, path, medium: medium.clone(), leads_here: false, looped, trouble };
             match ports.iter_mut().find(|port| port.key() == key(medium)) {
                 Some(port) => port.lanes.push(lane),
                 None => ports.push(Port {
@@ -152,7 +153,16 @@ impl Media {
             }
         }
         let beats = Own { name: NodeName::new(""), keepalive: Duration::ZERO };
-        Media { ports, beats, own: own_addresses(), turn: 0, room: Room::default() }
+        let mut media = Media { ports, beats, turn: 0, room: Room::default() };
+        media.find_own_lines();
+        media
+    }
+
+    fn find_own_lines(&mut self) {
+        let own = own_addresses();
+        for lane in self.ports.iter_mut().flat_map(|port| &mut port.lanes) {
+            lane.leads_here = matches!(&lane.medium, Medium::Ucast { peer, .. } if own.contains(peer));
+        }
     }
 
     /// Whose slot on a shared disk is ours, and how often a heartbeat is due.
@@ -189,7 +199,7 @@ impl Media {
     pub(crate) fn mend(&mut self, now: Timestamp, interfaces_changed: bool) -> Vec<Change> {
         let mut changes = Vec::new();
         if interfaces_changed {
-            self.own = own_addresses();
+            self.find_own_lines();
         }
         for port in &mut self.ports {
             if interfaces_changed
@@ -223,7 +233,7 @@ impl Media {
             Some((port, lane))
         });
         let Some((port, lane)) = found else { return };
-        if port.lanes[lane].leads_to(&self.own) {
+        if port.lanes[lane].leads_here {
             return;
         }
         let result = match &mut port.open {
@@ -254,7 +264,7 @@ impl Media {
     /// The lines that lead anywhere, each with the number that packets on it carry.
     pub(crate) fn carrying(&self) -> Vec<(LinkId, LinkId)> {
         let lanes = self.ports.iter().flat_map(|port| &port.lanes);
-        lanes.filter(|lane| !lane.leads_to(&self.own)).map(|lane| (lane.link, lane.path)).collect()
+        lanes.filter(|lane| !lane.leads_here).map(|lane| (lane.link, lane.path)).collect()
     }
 
     /// Goes on writing what waits for slow lines.
@@ -281,10 +291,10 @@ impl Media {
         let mut more = false;
         for offset in 0..count {
             let port = &mut self.ports[(self.turn + offset) % count];
-            let links = port.links();
             if !std::mem::take(&mut port.readable) {
                 continue;
             }
+            let links = port.links();
             let lanes = &port.lanes;
             let mut take_foreign = |arrival: Arrival<'_>| {
                 if !lanes.iter().any(|lane| lane.looped.as_deref() == Some(arrival.bytes)) {
@@ -334,6 +344,16 @@ impl Media {
     pub(crate) fn set_readable(&mut self, sockets: u64) {
         for (number, port) in self.ports.iter_mut().filter(|port| port.open.is_some()).enumerate() {
             port.readable |= sockets >> number & 1 == 1;
+        }
+    }
+
+    /// Nobody has waited for packets: any port may have some.
+    pub(crate) fn set_unwatched(&mut self, now: Timestamp) {
+        for port in &mut self.ports {
+            port.readable = true;
+            if let Some(Wire::Udp(udp)) = &mut port.open {
+                udp.expect_more(now);
+            }
         }
     }
 
@@ -426,10 +446,6 @@ impl Port {
 }
 
 impl Lane {
-    fn leads_to(&self, addresses: &BTreeSet<IpAddr>) -> bool {
-        matches!(&self.medium, Medium::Ucast { peer, .. } if addresses.contains(peer))
-    }
-
     fn report(&mut self, trouble: Option<&str>, changes: &mut Vec<Change>) {
         if self.trouble.as_deref() != trouble {
             self.trouble = trouble.map(str::to_owned);

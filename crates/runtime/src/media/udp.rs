@@ -150,6 +150,11 @@ impl Udp {
         Ok(!was_quiet)
     }
 
+    /// What is received now may be more than one packet.
+    pub(super) fn expect_more(&mut self, now: Timestamp) {
+        self.read_at = now;
+    }
+
     fn scoped(&self, ip: Ipv6Addr, port: u16) -> SocketAddr {
         let local = ip.is_unicast_link_local() || ip.is_multicast();
         SocketAddr::V6(SocketAddrV6::new(ip, port, 0, if local { self.index } else { 0 }))

@@ -13,19 +13,20 @@ impl World {
     pub(super) fn pulses(&mut self, node: usize, input: &Input) -> bool {
         let machine = &mut self.site.machines[node];
         let Some(mut pulse) = machine.pulse.take() else { return false };
+        if !pulse.listens() && matches!(input, Input::Packet { .. }) {
+            machine.unread.push(input.clone());
+            machine.pulse = Some(pulse);
+            return true;
+        }
         let now = machine.clock.local(self.site.now);
-        let is_taken = match input {
-            Input::Deadline => true,
-            Input::Packet { link, message: Message::Heartbeat(heartbeat), received_at, .. } => {
-                let numbers = heartbeat.numbers().filter(|numbers| pulse.theirs.with(*numbers) == **heartbeat);
-                numbers.is_some_and(|numbers| pulse.hear(now, *link, numbers, *received_at))
-            }
-            _ => false,
-        };
+        let read = machine.unread.iter().take_while(|packet| hears(&mut pulse, now, packet)).count();
+        machine.unread.drain(..read);
+        let is_deadline = matches!(input, Input::Deadline);
+        let is_taken = machine.unread.is_empty() && (is_deadline || hears(&mut pulse, now, input));
         let (before, mut out) = (self.twins.then(|| pulse.clone()), Vec::new());
         let turn = if is_taken { self.act_on_time(&mut pulse, now, &mut out) } else { PulseTurn::Ends };
         if turn == PulseTurn::Ends {
-            self.feed_controller(node, pulse.end());
+            self.go_on_from(node, pulse);
             if is_taken {
                 self.feed_controller(node, Input::Deadline);
             }
@@ -61,7 +62,14 @@ impl World {
     /// Tells the controller of a daemon what its pulse has done.
     pub(crate) fn end_pulse(&mut self, node: usize) {
         if let Some(pulse) = self.site.machines[node].pulse.take() {
-            self.feed_controller(node, pulse.end());
+            self.go_on_from(node, pulse);
+        }
+    }
+
+    fn go_on_from(&mut self, node: usize, pulse: Pulse) {
+        let unread = std::mem::take(&mut self.site.machines[node].unread);
+        for input in [pulse.end()].into_iter().chain(unread) {
+            self.feed_controller(node, input);
         }
     }
 
@@ -90,4 +98,11 @@ impl World {
             self.complaints.push(Complaint { at: self.site.now, checker: "pulse", text });
         }
     }
+}
+
+/// Whether the pulse takes that as one more heartbeat of the same.
+fn hears(pulse: &mut Pulse, now: Timestamp, input: &Input) -> bool {
+    let Input::Packet { link, message: Message::Heartbeat(heartbeat), received_at, .. } = input else { return false };
+    let numbers = heartbeat.numbers().filter(|numbers| pulse.theirs.with(*numbers) == **heartbeat);
+    numbers.is_some_and(|numbers| pulse.hear(now, *link, numbers, *received_at))
 }

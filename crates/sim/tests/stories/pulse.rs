@@ -2,6 +2,7 @@
 
 use crate::cluster::*;
 use crate::seeds::seeds;
+use hearth_control::{Request, Which};
 use hearth_controller::Output;
 use hearth_sim::layout::{Layout, us};
 use hearth_sim::swarm::draw;
@@ -14,6 +15,9 @@ use std::time::Duration;
 /// Keepalive and deadtime in microseconds: those of tests, the default, a fast beat, the shortest, Heartbeat's deadtime.
 const TIMES: [(u64, u64); 5] =
     [(50_000, 500_000), (200_000, 2_000_000), (10_000, 500_000), (6_250, 50_000), (200_000, 30_000_000)];
+
+/// The longest that a packet is under way.
+const WIRE: Duration = ms(2);
 
 fn resting((keepalive, deadtime): (u64, u64), lay_out: impl FnOnce(&mut Layout)) -> Cluster {
     let mut cluster = Cluster::laid_out(2, vec![group(&["a"], vec![address(IP)])], |layout| {
@@ -100,6 +104,28 @@ fn a_path_that_falls_silent_ends_the_pulse_and_the_other_one_carries_the_next() 
     cluster.run(ms(120));
     assert_eq!(links(&cluster).count_ones(), 2, "{}", cluster.story());
     cluster.fine(0);
+}
+
+/// Harm: a standby that does not wake for packets comes late to a move, or takes its peer for late.
+#[test]
+fn what_is_no_beat_lies_unread_for_ten_milliseconds_at_most() {
+    for times in TIMES {
+        let (mut cluster, is_fast) = (resting(times, |_| {}), times.0 <= 10_000);
+        wait_for_pulse(&mut cluster);
+        let is_deaf = |it: &Cluster| it.site.machines[B].pulse.as_ref().is_some_and(|pulse| !pulse.listens());
+        cluster.run_to(ms(1000), "b is deaf", |it| is_deaf(it) || !is_fast);
+        cluster.ordered = Some(Vec::new());
+        cluster.request(A, Request::Standby { which: Which::All, wait: true });
+        cluster.run_to(ms(1000), "b serves", |it| it.servers(IP) == [B]);
+        let is_word =
+            |it: &Output| matches!(it, Output::Send { message: Message::Segment(_), .. } | Output::Persist { .. });
+        let is_said = |it: &Output| matches!(it, Output::Send { message: Message::Segment(_), .. });
+        let (said, _) = cluster.orders(A).find(|(_, it)| is_said(it)).expect("a proposes it");
+        let (read, _) = cluster.orders(B).find(|(_, it)| is_word(it)).expect("b takes it");
+        let longest = WIRE + if is_fast { us(times.0) } else { Duration::ZERO };
+        assert!(read.since(said) <= longest, "{times:?}: {:?}", read.since(said));
+        assert!(!cluster.has_event(B, "node-late"), "{}", cluster.story());
+    }
 }
 
 /// R-MEM-5. Harm: an owner that was frozen in its pulse opens its gate again while the other node serves.

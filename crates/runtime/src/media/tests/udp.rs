@@ -338,3 +338,21 @@ fn r_wire_7_a_port_is_free_once_it_is_closed_though_a_child_has_a_copy_of_its_so
         drop(copy);
     }
 }
+
+/// Harm: behind a heartbeat that nobody has waited for, what matters lies unread for another beat.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn all_is_read_that_has_come_while_nobody_waited() {
+    let peer = pair();
+    let mut near = opened(&[ucast(0, "10.77.0.2")]);
+    let mut far = peer.there(|| opened(&[ucast(0, "10.77.0.1")]));
+    carries(&mut far, 0, &mut near, b"first");
+    while !heard(&mut near, AGAIN).is_empty() {}
+    // A veth has delivered when the call returns.
+    send(&mut far, 0, b"beat");
+    send(&mut far, 0, b"news");
+    let (now, mut all) = (clock::now() + AGAIN, Vec::new());
+    near.set_unwatched(now);
+    let more = near.receive(now, 16, &mut Vec::new(), &mut |arrival| all.push(arrival.bytes.to_vec()));
+    assert_eq!((all, more), (vec![b"beat".to_vec(), b"news".to_vec()], false));
+}
