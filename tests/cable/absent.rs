@@ -1,4 +1,4 @@
-//! Two of three machines start, and a fence device is asked whether the third one is on its way (R-MEM-8).
+//! All machines but one start, and a fence device is asked whether that one is on its way (R-MEM-8, R-PAIR-6).
 
 use crate::bench::{ADDRESS_LINE, Bench, DEADTIME, UDP, ms, row};
 use hearth_lab::{Files, now};
@@ -16,36 +16,45 @@ status) [ "$port" != a ] || exit STATUS ;;
 esac
 "#;
 
-/// b and c have started, at that time; a has not.
-fn without_a(status: &str) -> (Bench, u64) {
+const THREE: [&str; 3] = ["a", "b", "c"];
+const TWO: [&str; 2] = ["a", "b"];
+
+/// All of these have started, at that time, but a.
+fn without_a(names: &[&'static str], line: &str, status: &str) -> (Bench, u64) {
     let mut files = Files { haresources: ADDRESS_LINE.into(), ..Files::default() };
     files.ha_cf = files.ha_cf.replace("initdead 2s", "initdead 120s");
-    files.ha_cf.push_str("stonith_host * /mnt/ha.d/resource.d/fence_lab pcmk_host_list=a,b,c\n");
+    let list = names.join(",");
+    files.ha_cf.push_str(&format!("stonith_host * /mnt/ha.d/resource.d/fence_lab pcmk_host_list={list}\n{line}\n"));
     files.scripts.push(("fence_lab".into(), AGENT.replace("STATUS", status)));
-    let (bench, from) = (Bench::of(&["a", "b", "c"], files, UDP), now());
-    ["b", "c"].into_iter().for_each(|name| bench.cluster.start(name).unwrap());
+    let (bench, from) = (Bench::of(names, files, UDP), now());
+    names[1..].iter().for_each(|name| bench.cluster.start(name).unwrap());
     (bench, from)
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_machine_that_is_off_is_not_waited_for() {
-    row("37 start of two of three, a device calls the third off: served after", DEADTIME + ms(1500), || {
-        let (bench, from) = without_a("2");
-        bench.served_by("b", from);
-        let sample = bench.sample(from, bench.watch(ms(200)));
-        (bench, sample)
-    });
+    let starts = [("two of three", &THREE[..], ""), ("one of two with `wait_for_all no`", &TWO[..], "wait_for_all no")];
+    for (who, names, line) in starts {
+        row(&format!("37 start of {who}, a device calls the last off: served after"), DEADTIME + ms(1500), || {
+            let (bench, from) = without_a(names, line, "2");
+            bench.served_by("b", from);
+            let sample = bench.sample(from, bench.watch(ms(200)));
+            (bench, sample)
+        });
+    }
 }
 
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_machine_that_is_on_is_waited_for() {
-    let (bench, from) = without_a("0");
-    let to = bench.watch(4 * DEADTIME);
-    if !bench.observer.owners(from, to).order().is_empty() {
-        bench.fail("something is served before the third machine has come");
+    for (names, line) in [(&THREE[..], ""), (&TWO[..], "wait_for_all no")] {
+        let (bench, from) = without_a(names, line, "0");
+        let to = bench.watch(4 * DEADTIME);
+        if !bench.observer.owners(from, to).order().is_empty() {
+            bench.fail("something is served before the last machine has come");
+        }
+        bench.cluster.start("a").unwrap();
+        bench.served_by("a", from);
     }
-    bench.cluster.start("a").unwrap();
-    bench.served_by("a", from);
 }

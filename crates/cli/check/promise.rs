@@ -98,7 +98,9 @@ pub(crate) fn fencing(cluster: &ClusterConfig) -> Vec<String> {
             false => format!("{target}: {}", ways.join(", then ")),
         }
     };
-    targets.map(line).collect()
+    let alone =
+        "wait_for_all no: a node that boots alone serves if the other one is off, which may have had newer data";
+    targets.map(line).chain(fencing.starts_alone.then(|| alone.to_owned())).collect()
 }
 
 /// The steps from a death to a service; none: nobody would take over.

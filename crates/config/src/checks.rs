@@ -31,6 +31,7 @@ pub(crate) fn check(file: &mut File, report: &mut Report) {
     witnesses(file, report);
     crate::fencing::check(file, report);
     of_a_pair(file, report);
+    crate::fencing::of_a_lone_start(file, report);
     media(file, report);
     crate::outage::derive(file, report);
     times(file, report);

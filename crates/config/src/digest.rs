@@ -61,6 +61,9 @@ pub fn digest(config: &Config) -> (u64, u64) {
         // Its path may differ by machine.
         hash.text("tiebreaker disk");
     }
+    if cluster.fencing.starts_alone {
+        hash.text("wait_for_all no");
+    }
     // Only where there are any, so that files without them mean the same to an older daemon. Parameters are secret, and
     // may differ by machine.
     for device in &cluster.fencing.devices {

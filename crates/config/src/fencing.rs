@@ -70,6 +70,28 @@ fn names(file: &File, written: &WrittenDevice, report: &mut Report) {
     }
 }
 
+/// `wait_for_all` is of two nodes with fence devices, and `no` of devices that can be asked (R-PAIR-6).
+pub(crate) fn of_a_lone_start(file: &File, report: &mut Report) {
+    let (Some(span), cluster) = (file.wait_for_all.clone(), &file.cluster) else { return };
+    let fencing = &cluster.fencing;
+    let [one, other] = &cluster.nodes[..] else {
+        let title = "`wait_for_all` is for two nodes; of more, a majority starts";
+        return report.push(error("only-of-two", span, title).help("remove the line"));
+    };
+    if !fencing.is_configured() {
+        let title = "`wait_for_all` needs a fence device; without one, `unfenced_takeover` and `tiebreaker` decide";
+        return report.push(error("needs-fence-device", span, title).help("remove the line"));
+    }
+    let is_agent = |position: &usize| fencing.devices.get(*position).is_some_and(|it| it.kind == FenceKind::Agent);
+    for (user, target) in [(one, other), (other, one)].into_iter().filter(|_| fencing.starts_alone) {
+        if !fencing.levels(user, target).first().is_some_and(|level| level.iter().all(is_agent)) {
+            let title = format!("`wait_for_all no`: {user} cannot ask whether {target} is off");
+            let help = format!("make a `fence_*` program its first device for {target}, or remove the line");
+            report.push(error("needs-fence-device", span.clone(), title).help(help));
+        }
+    }
+}
+
 /// A pill is proven by the watchdog of whoever cannot read it: there must be one, and it must have acted while the order
 /// still runs.
 pub(crate) fn of_a_disk(file: &File, report: &mut Report) {

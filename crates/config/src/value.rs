@@ -266,11 +266,19 @@ pub struct Fencing {
     /// work. A machine that is not named there has all devices in their order, each alone.
     #[serde(default)]
     pub topology: BTreeMap<NodeName, Vec<Vec<usize>>>,
+    /// `wait_for_all no`: one of two that boots alone may fence a peer that its devices call off (R-PAIR-6).
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub starts_alone: bool,
 }
 
 impl Default for Fencing {
     fn default() -> Self {
-        Fencing { devices: Vec::new(), timeout: Duration::from_secs(20), topology: BTreeMap::new() }
+        Fencing {
+            devices: Vec::new(),
+            timeout: Duration::from_secs(20),
+            topology: BTreeMap::new(),
+            starts_alone: false,
+        }
     }
 }
 

@@ -186,7 +186,7 @@ pub(crate) fn begin(start: Start) -> Result<Node, StartError> {
     cluster.note_revocations(now);
     cluster.note_admissions();
     lease.give_up_unspoken(&mut cluster, &mut resources);
-    cluster.tell_of_start(&mut fx, now, had_state, alone);
+    cluster.tell_of_start(&mut fx, now, had_state, confirmed || (alone && !cluster.starts_alone()));
     if let Some(members) = cluster.ledger.note(OWN_PINGS) {
         cluster.connectivity.recall_members(members);
     }

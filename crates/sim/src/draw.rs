@@ -38,6 +38,8 @@ pub fn draw(seed: u64, nodes: Option<usize>) -> Run {
         layout.watchdog = Some(WATCHDOG);
     }
     lists::lay_out(&mut Rng::new(seed, "lists"), &mut layout);
+    let can_ask = layout.stonith && layout.fence_agents && layout.names.len() == 2;
+    layout.starts_alone = can_ask && Rng::new(seed, "wait for all").chance(500);
     let mut rng = Rng::new(seed, "faults");
     let first = layout.names.len() - usize::from(layout.is_to_come);
     let mut steps: Vec<Step> =

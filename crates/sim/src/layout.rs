@@ -78,6 +78,8 @@ pub struct Layout {
     pub stonith: bool,
     /// Whether switches and strips have programs of fence-agents, which can be asked whether a machine is off.
     pub fence_agents: bool,
+    /// `wait_for_all no`, of a pair with such programs.
+    pub starts_alone: bool,
     /// Power strips of the machines, as fence devices that are tried before their switches.
     pub supplies: Supplies,
     /// Whether the machines share a disk with slots, and that is a fence device (`stonith disk`); the timeout of the
@@ -159,6 +161,7 @@ impl Layout {
             watches: false,
             pulses: false,
             fence_agents: false,
+            starts_alone: false,
             witness: None,
             watchdog: None,
             late_watchdog: false,
@@ -274,7 +277,7 @@ impl Layout {
         let names = self.names.iter().enumerate().filter(|_| self.supplies != Supplies::One);
         let topology = names.map(|(number, name)| (name.clone(), levels(number))).collect();
         let devices = devices.into_iter().chain(self.shared_disk.then_some(disk)).collect();
-        Fencing { devices, timeout: self.fence_timeout, topology }
+        Fencing { devices, timeout: self.fence_timeout, topology, starts_alone: self.starts_alone }
     }
 
     /// The files of a machine in one variant.

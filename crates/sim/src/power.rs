@@ -52,7 +52,7 @@ impl World {
         machine.kernel.forget(now);
         machine.ops.clear();
         machine.volatile = machine.volatile.take().and_then(|note| keeps_token.then(|| token_of(&note)).flatten());
-        machine.heard_since_boot = 0;
+        (machine.heard_since_boot, machine.told_off_since_boot) = (0, 0);
         machine.agents.tried.clear();
         machine.lease = None;
         machine.reset_at = None;

@@ -49,7 +49,7 @@ impl Run {
     /// for a seed that was picked because of a coincidence.
     #[must_use]
     pub fn plain(mut self) -> Run {
-        (self.layout.pulses, self.layout.fence_agents) = (false, false);
+        (self.layout.pulses, self.layout.fence_agents, self.layout.starts_alone) = (false, false, false);
         self
     }
 }

@@ -50,6 +50,8 @@ pub(crate) struct File {
     pub(crate) tiebreaker: Option<Range<usize>>,
     /// Where `unfenced_takeover` stands.
     pub(crate) unfenced: Option<Range<usize>>,
+    /// Where `wait_for_all` stands.
+    pub(crate) wait_for_all: Option<Range<usize>>,
     /// Where `watchdog` stands.
     pub(crate) watchdog: Option<Range<usize>>,
     /// Where `self_fence` stands.
@@ -201,6 +203,7 @@ fn blank(local: NodeName) -> File {
         from_nodeinfo: false,
         tiebreaker: None,
         unfenced: None,
+        wait_for_all: None,
         watchdog: None,
         self_fence: None,
         serial: Vec::new(),
@@ -344,7 +347,7 @@ impl Reader<'_> {
                 self.file.auto_failback = AutoFailback::On;
                 self.report.push(note("legacy", value.span.clone(), "`auto_failback legacy` is read as `on`"));
             }
-            "auto_failback" | "gate" | "unfenced_takeover" | "realtime" | "wire_check" => {
+            "auto_failback" | "gate" | "unfenced_takeover" | "wait_for_all" | "realtime" | "wire_check" => {
                 self.switch(name, value, list)
             }
             "tiebreaker" => self.tiebreaker(value, rest),

@@ -193,6 +193,10 @@ impl Reader<'_> {
                 self.file.cluster.permits.unfenced = on;
                 self.file.unfenced = Some(value.span.clone());
             }
+            ("wait_for_all", _) => {
+                self.file.cluster.fencing.starts_alone = !on;
+                self.file.wait_for_all = Some(value.span.clone());
+            }
             _ => self.file.auto_failback = if on { AutoFailback::On } else { AutoFailback::Off },
         }
     }

@@ -9,6 +9,7 @@ use crate::lease::Lease;
 use crate::requests::{Goal, Requests, Wish};
 use hearth_cib::{CLEAN_WHEN_OFF_FROM, FENCED_FROM, MemberState, NodeRecord, Record};
 use hearth_control::Reply;
+use hearth_membership::Liveness;
 use hearth_types::{Admission, NodeName, Timestamp};
 use std::collections::BTreeSet;
 
@@ -173,7 +174,14 @@ impl Lease {
         name: &str,
     ) -> Result<NodeName, Reply> {
         let node = cluster.other(name)?;
-        if cluster.members.is_alive(&node) || now < cluster.members.lost_at(&node) {
+        let (members, lost_at) = (&cluster.members, cluster.members.lost_at(&node));
+        let is_unheard = members.peer(&node).is_some_and(|peer| peer.liveness == Liveness::NeverSeen);
+        if is_unheard && now < members.silent_until(&node) {
+            let reason = format!("{node} has not been heard since this node started, and may still be booting");
+            let help = format!("try again in {} s", lost_at.since(now).as_millis().div_ceil(1000));
+            return Err(refused(reason, Some(&help), false));
+        }
+        if members.is_alive(&node) || now < lost_at {
             let help = "to stop it, run `hearth stop` there".to_owned();
             return Err(refused(format!("{node} is not off: its heartbeats arrive"), Some(&help), false));
         }

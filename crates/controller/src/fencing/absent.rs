@@ -1,13 +1,16 @@
 //! Machines that have not been heard since the start: one that is off is not on its way up, and nobody waits `initdead` for
-//! it (R-MEM-8). That word only ends the wait; the machine is then lost like any other.
+//! it (R-MEM-8). That word only ends the wait; the machine is then lost like any other. With `wait_for_all no` it also lets one
+//! of two fence that machine (R-PAIR-6).
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::fencing::Fencing;
+use crate::fencing::right::FencingRight;
+use crate::lease::Lease;
 use crate::{Output, Severity};
 use hearth_config::FenceKind;
-use hearth_membership::Liveness;
-use hearth_types::{FenceId, FenceTask, Timestamp};
+use hearth_membership::{Liveness, PeerView};
+use hearth_types::{FenceId, FenceTask, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -21,25 +24,34 @@ pub(super) struct Asked {
     open: Vec<(FenceId, usize)>,
     /// None: a device has said something else than off, and the machine is waited for.
     again_at: Option<Timestamp>,
+    #[serde(default)]
+    asked_at: Timestamp,
+}
+
+impl Cluster {
+    /// `wait_for_all no`, of a pair.
+    pub(crate) fn starts_alone(&self) -> bool {
+        self.config.cluster.fencing.starts_alone && !self.is_many()
+    }
 }
 
 impl Fencing {
     /// Asks the first level of devices of each: all of them must call it off, for it may have two supplies.
-    pub(super) fn ask_for_absent(&mut self, cluster: &Cluster, now: Timestamp, out: &mut Vec<Output>) {
+    pub(super) fn ask_for_absent(&mut self, cluster: &Cluster, lease: &Lease, now: Timestamp, out: &mut Vec<Output>) {
         let (members, deadtime) = (&cluster.members, cluster.config.cluster.timing.deadtime);
-        if now >= members.boot_ends() || now.since(members.started_at()) < deadtime || !self.fences.is_empty() {
+        // Who goes on by that answer asks until it has one: the device may come up later than this machine.
+        let needs_it = self.asks_to_start_alone(cluster, lease);
+        let ends_a_wait = now < members.boot_ends() && self.fences.is_empty();
+        if !(needs_it || ends_a_wait) || now.since(members.started_at()) < deadtime {
             return;
         }
         let unheard = members.peers().filter(|(_, peer)| peer.liveness == Liveness::NeverSeen);
-        let due_at = |node| self.absent.get(node).map_or(Some(Timestamp::ZERO), |asked| asked.again_at);
+        let again_at = |asked: &Asked| asked.again_at.or(needs_it.then_some(asked.asked_at + AGAIN));
+        let due_at = |node| self.absent.get(node).map_or(Some(Timestamp::ZERO), again_at);
         let mut due: Vec<_> =
             unheard.filter_map(|(node, _)| Some((due_at(node).filter(|at| *at <= now)?, node))).collect();
         due.sort_by_key(|(at, _)| *at);
         for (_, node) in due {
-            // One of two that may not fence waits for a person or the peer, and not for initdead.
-            if !cluster.is_many() && self.no_right_to_fence(cluster, node).is_some() {
-                continue;
-            }
             let level = cluster.fence_levels(node).into_iter().next().unwrap_or_default();
             let devices: Vec<_> = level.iter().filter_map(|at| Some((*at, cluster.devices().get(*at)?))).collect();
             if !devices.iter().all(|(at, device)| device.kind == FenceKind::Agent && self.is_free(*at)) {
@@ -54,7 +66,28 @@ impl Fencing {
                 open.push((id, position));
             }
             let again_at = (!open.is_empty()).then_some(now + AGAIN);
-            self.absent.insert(node.clone(), Asked { open, again_at });
+            self.absent.insert(node.clone(), Asked { open, again_at, asked_at: now });
+        }
+    }
+
+    /// Whether this node has booted alone, and goes on as soon as the other one is called off.
+    pub(super) fn asks_to_start_alone(&self, cluster: &Cluster, lease: &Lease) -> bool {
+        let is_alone = || cluster.members.peers().all(|(_, peer)| peer.liveness == Liveness::NeverSeen);
+        cluster.starts_alone() && !lease.confirmed && self.right == FencingRight::Missing && is_alone()
+    }
+
+    /// R-PAIR-6: whether this node may fence that one of two for being off. It was on itself when it was told so, and so the
+    /// other one is never told the same of it.
+    pub(super) fn is_left_alone_by(&self, cluster: &Cluster, node: &NodeName) -> bool {
+        let is_off = |peer: &PeerView| peer.is_called_off && peer.liveness == Liveness::NeverSeen;
+        let is_answered = self.absent.get(node).is_some_and(|asked| asked.open.is_empty());
+        cluster.starts_alone() && is_answered && cluster.members.peer(node).is_some_and(is_off)
+    }
+
+    /// The devices are other ones: what the old ones have said is forgotten.
+    pub(super) fn forget_absent(&mut self, cluster: &mut Cluster) {
+        for node in std::mem::take(&mut self.absent).keys() {
+            cluster.members.called_off(node, false);
         }
     }
 
@@ -83,9 +116,8 @@ impl Fencing {
         if asked.open.is_empty() || !is_off {
             cluster.members.called_off(node, is_off);
         }
-        if said(cluster) && !before && now < cluster.members.boot_ends() {
-            let text =
-                format!("{node} has not been heard, and its fence device says that it is off: it is not waited for.");
+        if said(cluster) && !before && (now < cluster.members.boot_ends() || cluster.starts_alone()) {
+            let text = format!("{node} has not been heard, and its fence device says that it is off.");
             fx.events.note(now, Severity::Info, "node-is-off", node, text);
         }
         true

@@ -92,11 +92,11 @@ impl Fencing {
     }
 
     /// The files have changed: positions of devices mean something else.
-    pub(crate) fn devices_changed(&mut self) {
+    pub(crate) fn devices_changed(&mut self, cluster: &mut Cluster) {
         self.fences.retain(|_, wanted| wanted.fence.confirmed().is_some());
         self.fences.values_mut().for_each(|wanted| wanted.fence.forget_devices());
         self.checks.clear();
-        self.absent.clear();
+        self.forget_absent(cluster);
         self.rehearsals.clear();
         self.registering = disk_keys::Keys::default();
     }
@@ -240,14 +240,22 @@ impl Fencing {
         if self.rests_for(cluster, requests, peer) {
             return format!("{peer} is lost, and is fenced when the maintenance ends: `hearth maintenance off`");
         }
-        let delay = lease.watchdog.fencing_delay(cluster, now, peer);
+        // Who is fenced only if it is off takes no turn.
+        let delay = match self.asks_to_start_alone(cluster, lease) {
+            true => Duration::ZERO,
+            false => lease.watchdog.fencing_delay(cluster, now, peer),
+        };
         self.want(cluster, now, peer, delay, None);
         let way = format!("if it is off: `hearth node confirm-off {peer}`");
         if cluster.fence_levels(peer).is_empty() {
             return format!("{peer} is lost, and this node has no fence device for it; {way}");
         }
         if let Some(why) = self.no_right_to_fence(cluster, peer) {
-            return format!("{peer} is lost and must be fenced first, but {why}; start {peer}, or {way}");
+            let said = match self.asks_to_start_alone(cluster, lease) {
+                true => ", and no fence device says that it is off",
+                false => "",
+            };
+            return format!("{peer} is lost and must be fenced first, but {why}{said}; start {peer}, or {way}");
         }
         format!("{}; {way}", self.fence_text(cluster, now, peer))
     }

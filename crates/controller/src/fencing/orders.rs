@@ -43,7 +43,7 @@ impl Fencing {
         fx: &mut Effects,
         now: Timestamp,
     ) {
-        self.ask_for_absent(cluster, now, &mut fx.out);
+        self.ask_for_absent(cluster, lease, now, &mut fx.out);
         let nobody = self.ordered.is_empty() && self.wanted.is_empty() && self.fences.is_empty();
         if nobody && self.words.is_empty() {
             return self.order_checks(cluster, now, &mut fx.out);

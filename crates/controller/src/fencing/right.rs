@@ -58,7 +58,7 @@ impl Fencing {
             FencingRight::UsedOn(used_on) => used_on == node,
         };
         // A first epoch was founded by most of the listed machines: who is not in it was not the one to fence them.
-        if cluster.has_leases() || entitled || self.is_unseen(cluster, node) {
+        if cluster.has_leases() || entitled || self.is_unseen(cluster, node) || self.is_left_alone_by(cluster, node) {
             return None;
         }
         Some(match cluster.has_a_part() {

@@ -232,7 +232,7 @@ impl Node {
         self.cluster.next_keepalive_at = now;
         self.fx.volatile_dirty = true;
         if before.cluster.fencing != self.cluster.config.cluster.fencing {
-            self.fencing.devices_changed();
+            self.fencing.devices_changed(&mut self.cluster);
         }
         self.fx.events.record_cause(
             now,

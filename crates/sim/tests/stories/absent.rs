@@ -1,6 +1,7 @@
 //! A node starts, another one does not, and a fence device can be asked (R-MEM-8, R-PAIR-3).
 
 use crate::cluster::*;
+use hearth_control::{Reply, Request};
 use hearth_controller::Output;
 use hearth_sim::Act;
 use hearth_sim::act::SwitchMode;
@@ -82,6 +83,37 @@ fn of_two_only_the_one_that_ran_last_starts_alone_and_that_at_once() {
     cluster.start(B);
     cluster.run_to(SOON, "b serves again", |cluster| cluster.owner() == Some(B));
     cluster.sound();
+}
+
+/// Harm: the one of two that comes back says for `initdead` that it waits, and refuses a person's word as long.
+#[test]
+fn one_of_two_that_waits_for_a_person_says_so_at_once_and_takes_the_word() {
+    let mut cluster = fenced(2, Supplies::One).serving();
+    [A, B].into_iter().for_each(|node| cluster.power_off(node));
+    cluster.start(B);
+    let confirm = || Request::ConfirmOff { node: "a".into() };
+    let Reply::Refused { reason, .. } = cluster.ask(B, confirm()) else { panic!("{}", cluster.story()) };
+    assert!(reason.contains("may still be booting"), "{reason}");
+    cluster.run(SOON);
+    let told = format!("{:?}", cluster.status(B));
+    assert!(cluster.has_event(B, "node-is-off") && told.contains("`hearth node confirm-off a`"), "{told}");
+    assert!(matches!(cluster.ask(B, confirm()), Reply::Done { .. }), "{}", cluster.story());
+    cluster.run_to(SOON, "b serves", |cluster| cluster.owner() == Some(B));
+    cluster.sound();
+}
+
+/// Harm: a machine is fenced while it boots, by what a device has said that the files do not name any more.
+#[test]
+fn what_a_device_has_said_goes_with_it() {
+    let mut cluster = fenced(3, Supplies::One);
+    cluster.start(A);
+    cluster.run(ms(3000));
+    assert!(cluster.has_event(A, "node-is-off"), "{}", cluster.story());
+    cluster.site.layout.fence_agents = false;
+    [A, B].into_iter().for_each(|node| cluster.act(&Act::Reload(node, 0)));
+    cluster.start(B);
+    cluster.run(ms(5000));
+    assert!(!cluster.has_event(A, "fence-ordered") && !cluster.has_event(A, "epoch-began"), "{}", cluster.story());
 }
 
 /// Harm: a machine that somebody has switched on meanwhile is rebooted, by what its device said long ago.

@@ -20,6 +20,7 @@ mod crowd;
 mod groups;
 mod large;
 mod lies;
+mod lone_start;
 mod migration;
 mod more_nodes;
 mod mounts;
