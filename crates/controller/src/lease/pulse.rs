@@ -26,7 +26,7 @@ const BEHIND_MAX: u64 = 8;
 const TOGETHER: Duration = Duration::from_millis(1);
 /// With a shorter keepalive the gate is ticked only this often: well within the 100 ms that R-LEASE-10 leaves.
 const TICKS_APART: Duration = Duration::from_millis(50);
-/// For so long a packet may lie unread, where that saves a wake-up with every beat.
+/// For so long a packet may lie unread: a node that beats so often is woken by its timer alone.
 const UNREAD_MAX: Duration = Duration::from_millis(10);
 /// Not during its first steps: a pulse may begin between two messages of a move.
 const STEPS_WATCHED: usize = 24;
@@ -136,7 +136,7 @@ impl Pulse {
     /// Whether a packet has to wake this node. If not, it is soon enough to read them all before each [`Pulse::act`].
     pub fn listens(&self) -> bool {
         let is_young = self.done.steps.len() < STEPS_WATCHED;
-        self.follows || is_young || self.keepalive > UNREAD_MAX || self.warntime <= self.quiet + self.keepalive
+        is_young || self.keepalive > UNREAD_MAX || self.warntime <= self.quiet + self.keepalive
     }
 
     /// Whether it has a gate to tick and lifetimes to renew.

@@ -106,7 +106,7 @@ fn a_path_that_falls_silent_ends_the_pulse_and_the_other_one_carries_the_next() 
     cluster.fine(0);
 }
 
-/// Harm: a standby that does not wake for packets comes late to a move, or takes its peer for late.
+/// Harm: a node that does not wake for packets comes late to a move, or takes its peer for late.
 #[test]
 fn what_is_no_beat_lies_unread_for_ten_milliseconds_at_most() {
     for times in TIMES {
