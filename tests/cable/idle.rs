@@ -10,9 +10,11 @@ use std::time::Duration;
 /// For so long it is looked at, or for so many beats where that is longer.
 const WINDOW: Duration = Duration::from_secs(6);
 const BEATS: u32 = 150;
+/// Of so many the median counts, where a keepalive is asked for: one alone varies by a tenth.
+const WINDOWS: usize = 5;
 const SETTLED: Duration = Duration::from_secs(4);
 /// As long as a heartbeat of a pair, in bytes.
-const PACKET: usize = 280;
+const PACKET: usize = 170;
 /// Time between two heartbeats, in milliseconds, if nobody asks for another one.
 const KEEPALIVE: u64 = 50;
 const DEFAULT_KEEPALIVE: u64 = 200;
@@ -74,12 +76,22 @@ fn cost() {
     // What is said of a start, and the announcements of the address, are over then.
     wait_until(SETTLED, Duration::from_secs(1), || None::<()>);
     let read = || (now(), bare.cpu().unwrap(), ["a", "b"].map(|name| used(cluster.lab.machine(name).unwrap())));
-    let (from, bare_before, before) = read();
     let window = asked.map_or(WINDOW, |keepalive| (Duration::from_millis(keepalive) * BEATS).max(2 * WINDOW));
-    wait_until(window, Duration::from_secs(1), || None::<()>);
-    let (to, bare_after, after) = read();
-    let bare = (bare_after - bare_before) as f64 / (to - from) as f64 * 1e3 * f64::from(BEATS - 1) / f64::from(BEATS);
-    for (role, (before, after)) in ["owner", "standby"].into_iter().zip(before.iter().zip(&after)) {
+    let mut readings = vec![read()];
+    for _ in 0..asked.map_or(1, |_| WINDOWS) {
+        wait_until(window, Duration::from_secs(1), || None::<()>);
+        readings.push(read());
+    }
+    for (node, role) in ["owner", "standby"].into_iter().enumerate() {
+        let mut windows = Vec::new();
+        for ((from, bare_before, before), (to, bare_after, after)) in readings.iter().zip(&readings[1..]) {
+            let bare = (bare_after - bare_before) as f64 * f64::from(BEATS - 1) / f64::from(BEATS);
+            let times = (after[node].cpu - before[node].cpu) as f64 / bare;
+            windows.push((times, &before[node], &after[node], bare / (to - from) as f64 * 1e3));
+        }
+        println!("{role}: {:.2?} times the bare loop", windows.iter().map(|it| it.0).collect::<Vec<_>>());
+        windows.sort_by(|one, other| one.0.total_cmp(&other.0));
+        let (_, before, after, bare) = windows[windows.len() / 2];
         judge(role, before, after, bare, keepalive);
     }
 }
@@ -121,7 +133,7 @@ pub fn cpu_ns(pid: i32, name: Option<&str>) -> u64 {
 }
 
 /// How often its threads have waited for something.
-fn wakes(pid: i32) -> u64 {
+pub fn wakes(pid: i32) -> u64 {
     let count = |line: &str| line.strip_prefix("voluntary_ctxt_switches:")?.trim().parse().ok();
     of_threads(pid, None, "status", |text| text.lines().find_map(count))
 }
