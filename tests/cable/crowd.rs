@@ -16,19 +16,30 @@ const ALL: usize = 32;
 /// The owner, which votes, two more that do, and seven that do not.
 const LOST_OF_ALL: [usize; 10] = [0, 2, 5, 8, 11, 14, 17, 20, 26, 31];
 /// How long they may take to find each other, and to settle: a machine that is busy with so many daemons is no bench.
-const FORMED_WITHIN: Duration = Duration::from_secs(60);
+pub const FORMED_WITHIN: Duration = Duration::from_secs(60);
 const SETTLED_WITHIN: Duration = Duration::from_secs(30);
 
 /// Two seconds, which is what ha.cf has if it says nothing.
 const DEADTIME: u64 = ms(2000);
 
-fn name(number: usize) -> String {
+pub fn name(number: usize) -> String {
     format!("n{:02}", number + 1)
+}
+
+/// The times that ha.cf has if it says nothing. With a line for each peer on two networks they would need more neighbours
+/// (1,984) than the kernel keeps for all namespaces together (1,024).
+pub fn files() -> Files {
+    Files {
+        ha_cf: "initdead 10s\nmcast eth1 239.77.0.1 694 1 0\n".into(),
+        nets: Vec::new(),
+        haresources: format!("n01{}", &ADDRESS_LINE[1..]),
+        ..Files::default()
+    }
 }
 
 /// Waits until each of these nodes says that exactly these are online, that one epoch holds, and that one of them owns the
 /// address; returns who.
-fn settled(cluster: &Cluster, all: &[String], nodes: &[String], limit: Duration, what: &str) -> String {
+pub fn settled(cluster: &Cluster, all: &[String], nodes: &[String], limit: Duration, what: &str) -> String {
     let agreed = |status: &Status, epoch: &Option<String>| {
         let online = |name: &str| status.nodes.iter().find(|node| node.name == name).is_some_and(|node| node.online);
         let exactly = all.iter().all(|name| online(name) == nodes.contains(name));
@@ -63,15 +74,7 @@ fn a_crowd_loses_a_third() {
         if crate::matrix::is_whole() { (ALL, &LOST_OF_ALL) } else { (FEW, &LOST_OF_FEW) };
     let names: Vec<String> = (0..count).map(name).collect();
     let machines: Vec<&str> = names.iter().map(String::as_str).collect();
-    // The times that ha.cf has if it says nothing. With a line for each peer on two networks they would need more neighbours
-    // (1,984) than the kernel keeps for all namespaces together (1,024).
-    let files = Files {
-        ha_cf: "initdead 10s\nmcast eth1 239.77.0.1 694 1 0\n".into(),
-        nets: Vec::new(),
-        haresources: format!("n01{}", &ADDRESS_LINE[1..]),
-        ..Files::default()
-    };
-    let mut cluster = Cluster::new(&programs(), &disks(), &machines, &files).unwrap();
+    let mut cluster = Cluster::new(&programs(), &disks(), &machines, &files()).unwrap();
     let stalls = StallMeter::start().unwrap();
     let client = Client::start(cluster.lab.client(), SocketAddr::new(ADDRESS.into(), UDP), ms(10)).unwrap();
     let observer = Observer::start(&cluster.lab, ADDRESS, UDP, ms(50)).unwrap();

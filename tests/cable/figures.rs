@@ -47,6 +47,12 @@ pub fn record_cost(node: &str, cost: Value) {
     write("idle", node, line);
 }
 
+/// Writes what a node at rest costs, in milliseconds a second, and how many bytes its wire brings meanwhile.
+pub fn record_growth(node: &str, cpu: f64, bytes: f64) {
+    println!("{node}: {cpu:.2} ms/s for {bytes:.0} bytes/s");
+    write("growth", node, json!({ "growth": node, "cpu_ms_per_s": cpu, "bytes_per_s": bytes }));
+}
+
 /// Writes what so many groups cost.
 pub fn record_groups(count: &str, cost: Value) {
     let name = format!("{count:>8}");
@@ -139,6 +145,7 @@ fn table(lines: &[Value]) -> String {
              | {asked} | {moves} | {lost} | {twice} |\n"
         ));
     }
+    text.push_str(&growth(lines));
     text.push_str(&soaks(lines));
     text.push_str(&groups(lines));
     text
@@ -146,6 +153,17 @@ fn table(lines: &[Value]) -> String {
 
 fn times(own: Option<f64>, bare: Option<f64>) -> String {
     own.zip(bare).map_or("-".into(), |(own, bare)| format!("{:.2}", own / bare))
+}
+
+fn growth(lines: &[Value]) -> String {
+    let mut text =
+        String::from("\n| node at rest | CPU ms/s | bytes/s received | ns a byte |\n| --- | --- | --- | --- |\n");
+    for line in lines.iter().filter(|line| line["growth"].is_string()) {
+        let [cpu, bytes] = ["cpu_ms_per_s", "bytes_per_s"].map(|key| line[key].as_f64().unwrap_or(f64::NAN));
+        let node = line["growth"].as_str().unwrap_or("");
+        text.push_str(&format!("| {node} | {cpu:.1} | {bytes:.0} | {:.0} |\n", cpu * 1e6 / bytes));
+    }
+    text
 }
 
 fn soaks(lines: &[Value]) -> String {

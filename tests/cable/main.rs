@@ -24,6 +24,7 @@ mod figures;
 mod flood;
 mod freeze;
 mod groups;
+mod growth;
 mod idle;
 mod interfaces;
 mod ipv6;

@@ -16,7 +16,7 @@ const MOVE: u64 = ms(500);
 const NO_UDP: &str = "add table inet cut; add chain inet cut in { type filter hook input priority 0; }; \
                       add rule inet cut in udp dport 694 drop";
 
-fn cold(nets: &[Net], times: &str, baud: u32) -> (Bench, Line) {
+pub fn cold(nets: &[Net], times: &str, baud: u32) -> (Bench, Line) {
     let ha_cf = format!("{times}baud {baud}\nserial {}\n", Line::DEVICE);
     let files = Files { ha_cf, haresources: ADDRESS_LINE.into(), nets: nets.into(), ..Files::default() };
     let bench = Bench::cold(files, UDP);
