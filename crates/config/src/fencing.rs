@@ -82,11 +82,13 @@ pub(crate) fn of_a_lone_start(file: &File, report: &mut Report) {
         let title = "`wait_for_all` needs a fence device; without one, `unfenced_takeover` and `tiebreaker` decide";
         return report.push(error("needs-fence-device", span, title).help("remove the line"));
     }
-    let is_agent = |position: &usize| fencing.devices.get(*position).is_some_and(|it| it.kind == FenceKind::Agent);
+    let can_be_asked = |position: &usize| fencing.devices.get(*position).is_some_and(|it| it.knows_power());
     for (user, target) in [(one, other), (other, one)].into_iter().filter(|_| fencing.starts_alone) {
-        if !fencing.levels(user, target).first().is_some_and(|level| level.iter().all(is_agent)) {
+        if !fencing.levels(user, target).first().is_some_and(|level| level.iter().all(can_be_asked)) {
             let title = format!("`wait_for_all no`: {user} cannot ask whether {target} is off");
-            let help = format!("make a `fence_*` program its first device for {target}, or remove the line");
+            let help = format!(
+                "make a `fence_*` program that switches power its first device for {target}, or remove the line"
+            );
             report.push(error("needs-fence-device", span.clone(), title).help(help));
         }
     }

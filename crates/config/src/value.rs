@@ -371,6 +371,12 @@ impl FenceDevice {
         let name = self.program.rsplit('/').next().unwrap_or_default();
         self.kind == FenceKind::Agent && name.starts_with("fence_heuristics_")
     }
+
+    /// Whether it can be asked if a machine is off, as far as its name tells: who has no key to the disks may well be on.
+    pub(crate) fn knows_power(&self) -> bool {
+        let name = self.program.rsplit('/').next().unwrap_or_default();
+        self.kind == FenceKind::Agent && !self.only_permits() && !matches!(name, "fence_scsi" | "fence_mpath")
+    }
 }
 
 impl core::fmt::Debug for FenceDevice {

@@ -70,8 +70,12 @@ impl World {
         let machine = &self.site.machines[target];
         let (mode, is_on) =
             side.map_or((machine.switch, machine.powered), |side| (machine.strips[side].mode, machine.strips[side].on));
-        let (took, result) =
-            self.word("device", mode, if mode == SwitchMode::Hangs { Duration::MAX } else { ms(120) }, timeout);
+        let answers_in = match mode {
+            SwitchMode::Hangs => Duration::MAX,
+            SwitchMode::Slow | SwitchMode::SaysLate => ms(5020),
+            _ => ms(120),
+        };
+        let (took, result) = self.word("device", mode, answers_in, timeout);
         let is_off = (!is_on || mode == SwitchMode::Lies) && self.site.keys.is_none();
         let result = result.and_then(|said| if is_off { Ok(said) } else { Err("its status says on".to_owned()) });
         self.site.machines[node].told_off_since_boot |= u128::from(result.is_ok()) << target;

@@ -37,9 +37,15 @@ impl EpochState {
             return;
         }
         let text = match turn.cluster.peer().filter(|peer| !turn.cluster.members.is_alive(peer)) {
-            Some(peer)
-                if turn.cluster.has_tiebreaker() || turn.cluster.starts_alone() || turn.cluster.is_one_way(&peer) =>
-            {
+            Some(peer) if turn.fencing.may_have_started_alone(turn.cluster, &peer) => {
+                let text = format!(
+                    "this node ran alone before its restart, but {peer} may have done so since, and no fence device says that \
+                     it is off; start {peer}, or if it is off: `hearth node confirm-off {peer}`"
+                );
+                self.waiting = Some(Waiting::for_person(text));
+                return;
+            }
+            Some(peer) if turn.cluster.has_tiebreaker() || turn.cluster.is_one_way(&peer) => {
                 match self.judge_again(turn, until, &peer) {
                     Ok(reason) => format!("Continues without its peer, as before: {reason}."),
                     Err(waiting) => {
@@ -57,7 +63,7 @@ impl EpochState {
     }
 
     /// Both can have gone on alone, one after the other: who comes up where the targets do not answer may be the one that was
-    /// taken for dead (R-PAIR-1), or was off (R-PAIR-6). And who is heard keeps what it runs.
+    /// taken for dead (R-PAIR-1). And who is heard keeps what it runs.
     fn judge_again(&self, turn: &mut Turn<'_>, lost_at: Timestamp, peer: &NodeName) -> Result<String, Waiting> {
         let facts = Facts { lost_at, ..self.permit_inputs(turn, peer) };
         match hearth_fencer::judge(turn.cluster.policy(), &facts) {

@@ -4,8 +4,8 @@
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;
-use crate::fencing::Fencing;
 use crate::fencing::right::FencingRight;
+use crate::fencing::{Fencing, Wanted};
 use crate::lease::Lease;
 use crate::{Output, Severity};
 use hearth_config::FenceKind;
@@ -24,8 +24,9 @@ pub(super) struct Asked {
     open: Vec<(FenceId, usize)>,
     /// None: a device has said something else than off, and the machine is waited for.
     again_at: Option<Timestamp>,
+    /// When a device answered last.
     #[serde(default)]
-    asked_at: Timestamp,
+    answered_at: Timestamp,
 }
 
 impl Cluster {
@@ -40,13 +41,14 @@ impl Fencing {
     pub(super) fn ask_for_absent(&mut self, cluster: &Cluster, lease: &Lease, now: Timestamp, out: &mut Vec<Output>) {
         let (members, deadtime) = (&cluster.members, cluster.config.cluster.timing.deadtime);
         // Who goes on by that answer asks until it has one: the device may come up later than this machine.
-        let needs_it = self.asks_to_start_alone(cluster, lease);
+        let is_ordered = |wanted: &Wanted| wanted.fence.is_running() || wanted.fence.confirmed().is_some();
+        let needs_it = self.asks_to_start_alone(cluster, lease) && !self.fences.values().any(is_ordered);
         let ends_a_wait = now < members.boot_ends() && self.fences.is_empty();
         if !(needs_it || ends_a_wait) || now.since(members.started_at()) < deadtime {
             return;
         }
         let unheard = members.peers().filter(|(_, peer)| peer.liveness == Liveness::NeverSeen);
-        let again_at = |asked: &Asked| asked.again_at.or(needs_it.then_some(asked.asked_at + AGAIN));
+        let again_at = |asked: &Asked| asked.again_at.or(needs_it.then_some(asked.answered_at + AGAIN));
         let due_at = |node| self.absent.get(node).map_or(Some(Timestamp::ZERO), again_at);
         let mut due: Vec<_> =
             unheard.filter_map(|(node, _)| Some((due_at(node).filter(|at| *at <= now)?, node))).collect();
@@ -66,7 +68,7 @@ impl Fencing {
                 open.push((id, position));
             }
             let again_at = (!open.is_empty()).then_some(now + AGAIN);
-            self.absent.insert(node.clone(), Asked { open, again_at, asked_at: now });
+            self.absent.insert(node.clone(), Asked { open, again_at, answered_at: now });
         }
     }
 
@@ -74,6 +76,13 @@ impl Fencing {
     pub(super) fn asks_to_start_alone(&self, cluster: &Cluster, lease: &Lease) -> bool {
         let is_alone = || cluster.members.peers().all(|(_, peer)| peer.liveness == Liveness::NeverSeen);
         cluster.starts_alone() && !lease.confirmed && self.right == FencingRight::Missing && is_alone()
+    }
+
+    /// R-PAIR-6: whether that one may run alone by now, for having been told that this machine was off. Who has the right
+    /// to fence has been on since it heard or fenced it.
+    pub(crate) fn may_have_started_alone(&self, cluster: &Cluster, node: &NodeName) -> bool {
+        let is_off = self.is_left_alone_by(cluster, node) || self.fencing_confirmation(cluster, node).is_some();
+        cluster.starts_alone() && self.right == FencingRight::Missing && !is_off
     }
 
     /// R-PAIR-6: whether this node may fence that one of two for being off. It was on itself when it was told so, and so the
@@ -109,7 +118,8 @@ impl Fencing {
         let found = self.absent.iter_mut().find(|(_, asked)| asked.open.iter().any(|(open, _)| *open == id));
         let Some((node, asked)) = found else { return false };
         asked.open.retain(|(open, _)| *open != id);
-        asked.again_at = asked.again_at.filter(|_| is_off);
+        // From the answer on: a slow device would else be asked all the time, and never be free for the fence.
+        (asked.again_at, asked.answered_at) = (asked.again_at.filter(|_| is_off).map(|_| now + AGAIN), now);
         let is_off = asked.again_at.is_some();
         let said = |cluster: &Cluster| cluster.members.peer(node).is_some_and(|peer| peer.is_called_off);
         let before = said(cluster);

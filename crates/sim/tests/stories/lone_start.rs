@@ -1,8 +1,10 @@
 //! One of two boots alone, and ha.cf says `wait_for_all no` (R-PAIR-6).
 
 use crate::cluster::*;
+use hearth_controller::Output;
 use hearth_sim::Act;
 use hearth_sim::act::SwitchMode;
+use hearth_types::FenceTask;
 use std::time::Duration;
 
 const INITDEAD: Duration = ms(20_000);
@@ -15,7 +17,7 @@ const LATER: Duration = ms(7500);
 fn pair() -> Cluster {
     let mut cluster = Cluster::laid_out(2, vec![group(&["a"], vec![address(IP)])], |layout| {
         (layout.stonith, layout.unfenced, layout.fence_agents, layout.starts_alone) = (true, false, true, true);
-        layout.timing.initdead = INITDEAD;
+        (layout.timing.initdead, layout.fence_timeout) = (INITDEAD, ms(10_000));
     });
     let devices = cluster.site.machines.iter_mut().flat_map(|machine| &mut machine.config.cluster.fencing.devices);
     devices.for_each(|device| device.stays_off = true);
@@ -55,6 +57,26 @@ fn the_device_is_asked_until_it_says_off() {
     cluster.act(&Act::Switch(A, SwitchMode::Works));
     cluster.run_to(LATER, "b serves", |cluster| cluster.owner() == Some(B));
     cluster.sound();
+}
+
+/// Harm: a device that takes longer to answer than the pause between two questions is never free for the fence; or is asked
+/// while it fences, and says "on" of the machine that it has rebooted.
+#[test]
+fn a_slow_device_has_one_order_at_a_time() {
+    for mut cluster in [pair(), after_a_power_failure()] {
+        cluster.site.machines[B].config.cluster.fencing.devices.iter_mut().for_each(|it| it.stays_off = false);
+        cluster.act(&Act::Switch(A, SwitchMode::SaysLate));
+        cluster.ordered = Some(Vec::new());
+        cluster.start(B);
+        cluster.run_to(ms(5020) * 2 + SOON, "it is served", |cluster| cluster.owner().is_some());
+        let task = |(_, order): (_, &Output)| match order {
+            Output::Fence { task: task @ (FenceTask::Status | FenceTask::Reboot), .. } => Some(*task),
+            _ => None,
+        };
+        let tasks: Vec<FenceTask> = cluster.orders(B).filter_map(task).collect();
+        assert_eq!(tasks, [FenceTask::Status, FenceTask::Reboot], "{}", cluster.story());
+        cluster.sound();
+    }
 }
 
 /// Harm: two that boot with their cable cut fence each other, again and again.
@@ -108,4 +130,10 @@ fn a_daemon_that_is_restarted_asks_nobody() {
     cluster.run(LATER);
     assert_eq!(cluster.owner(), Some(B), "{}", cluster.story());
     cluster.fine(0);
+    // Also one that comes when the lease is over.
+    cluster.kill(B);
+    cluster.run(ms(3000));
+    cluster.start(B);
+    cluster.run_to(SOON, "b serves again", |cluster| cluster.owner() == Some(B));
+    cluster.sound();
 }
