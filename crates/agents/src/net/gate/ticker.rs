@@ -2,9 +2,9 @@
 
 use super::absent;
 use crate::net::{packet, rules};
-use socket2::{SockAddr, Socket};
+use socket2::{MsgHdr, SockAddr, Socket};
 use std::hash::{BuildHasher, RandomState};
-use std::io;
+use std::io::{self, IoSlice};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -53,13 +53,27 @@ impl Marker {
 
     /// Sends it. A rule drops what it takes, and the kernel says so.
     fn is_taken(&self, mark: u32, exit: &SockAddr) -> io::Result<bool> {
-        self.socket.set_mark(mark)?;
-        match self.socket.send_to(&self.frame, exit) {
+        let (frame, control) = ([IoSlice::new(&self.frame)], marking(mark));
+        match self.socket.sendmsg(&MsgHdr::new().with_addr(exit).with_buffers(&frame).with_control(&control), 0) {
             Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => Ok(true),
             Err(error) => Err(error),
             Ok(_) => Ok(false),
         }
     }
+}
+
+/// Bytes of a `struct cmsghdr`: its length, its level and its type.
+const CONTROL: usize = size_of::<usize>() + 8;
+
+/// The control message that gives one packet a mark (SO_MARK), which saves a system call.
+fn marking(mark: u32) -> [u8; CONTROL + 4] {
+    let mut message = [0; CONTROL + 4];
+    let (length, rest) = message.split_at_mut(size_of::<usize>());
+    length.copy_from_slice(&(CONTROL + 4).to_ne_bytes());
+    rest.copy_from_slice(
+        [libc::SOL_SOCKET.to_ne_bytes(), libc::SO_MARK.to_ne_bytes(), mark.to_ne_bytes()].as_flattened(),
+    );
+    message
 }
 
 impl Ticker {
