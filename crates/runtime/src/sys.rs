@@ -4,6 +4,7 @@
 use nix::unistd::Pid;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+use std::sync::atomic::AtomicU8;
 
 /// The calling thread.
 pub(crate) const HERE: Pid = Pid::from_raw(0);
@@ -47,6 +48,19 @@ pub(crate) fn lock_memory() -> io::Result<()> {
 pub(crate) fn let_go(pages: std::ops::Range<usize>) {
     // SAFETY: what is read there afterwards is what was read there before. A range that is none changes nothing.
     unsafe { libc::madvise(pages.start as *mut libc::c_void, pages.len(), libc::MADV_DONTNEED) };
+}
+
+/// The first bytes of a file as memory, for as long as this process runs: what is stored there is in the file. The file must
+/// have them. Whoever cuts it shorter ends this process with the next store (SIGBUS), and so does a disk that fails.
+pub(crate) fn shared<const LENGTH: usize>(file: &std::fs::File) -> io::Result<&'static [AtomicU8; LENGTH]> {
+    let (access, descriptor) = (libc::PROT_READ | libc::PROT_WRITE, file.as_raw_fd());
+    // SAFETY: a new mapping, at a place of the kernel's choice; the descriptor is open through the call.
+    let place = unsafe { libc::mmap(std::ptr::null_mut(), LENGTH, access, libc::MAP_SHARED, descriptor, 0) };
+    if place == libc::MAP_FAILED {
+        return Err(io::Error::last_os_error());
+    }
+    // SAFETY: it is never unmapped, every byte is a value, and atomics may be changed by others.
+    Ok(unsafe { &*place.cast() })
 }
 
 /// Takes a terminal for this process alone (TIOCEXCL).
