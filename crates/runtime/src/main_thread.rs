@@ -65,7 +65,7 @@ impl Main {
         let realtime = config.cluster.realtime.then_some(config.cluster.rtprio);
         let mut network = Network::start(post.clone(), agent.clone(), realtime)?;
         network.look_for_scripts(&config, System::new(&folders.config));
-        let ops = Ops::new(agents(&config, &folders, &agent, &post), post.clone());
+        let ops = Ops::new(agents(&config, &folders, &agent, &post), post.clone())?;
         let askers = Askers::default();
         let listener = control::listen(&folders.run.join("control"))?;
         let (reload, reloads) = tokio::sync::mpsc::channel(1);

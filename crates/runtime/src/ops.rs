@@ -24,10 +24,10 @@ pub(crate) struct Ops {
 
 impl Ops {
     /// Needs the tokio runtime.
-    pub(crate) fn new((agents, addresses): (Agents, Arc<AddressAgent>), post: Post) -> Ops {
+    pub(crate) fn new((agents, addresses): (Agents, Arc<AddressAgent>), post: Post) -> std::io::Result<Ops> {
         let agents = Arc::new(agents);
-        let rounds = Rounds::start(agents.clone(), addresses, post.clone());
-        Ops { agents, post, running: Arc::default(), joining: Joining::default(), rounds }
+        let rounds = Rounds::start(agents.clone(), addresses, post.clone())?;
+        Ok(Ops { agents, post, running: Arc::default(), joining: Joining::default(), rounds })
     }
 
     /// What is not started before this machine was let in to its disks.

@@ -1,7 +1,10 @@
 //! What runs is asked here again and again whether it still does, and what does not run whether it does by now. The
 //! core loop hears only of what is new: hundreds of resources at rest cost it nothing.
 
+mod alarm;
+
 use crate::messages::Post;
+use alarm::Alarm;
 use hearth_agents::cancel::{Cancel, CancelHandle};
 use hearth_agents::net::AddressAgent;
 use hearth_agents::runner::Agents;
@@ -9,6 +12,7 @@ use hearth_controller::Input;
 use hearth_types::{OpAction, OpId, OpOutcome, OpRequest, OpResult, ResourceId, ResourceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -66,12 +70,15 @@ impl Left {
 
 impl Rounds {
     /// Needs the tokio runtime.
-    pub(crate) fn start(agents: Arc<Agents>, addresses: Arc<AddressAgent>, post: Post) -> Rounds {
+    ///
+    /// # Errors
+    /// The kernel refuses a timer.
+    pub(crate) fn start(agents: Arc<Agents>, addresses: Arc<AddressAgent>, post: Post) -> io::Result<Rounds> {
         let all = All { agents, rounds: BTreeMap::new(), due: BTreeSet::new() };
         let shared = Shared { addresses, post, began: Instant::now(), all: Mutex::new(all), sooner: Notify::new() };
         let rounds = Rounds(Arc::new(shared));
-        tokio::spawn(rounds.clone().run());
-        rounds
+        tokio::spawn(rounds.clone().run(Alarm::new()?));
+        Ok(rounds)
     }
 
     /// The agents of later looks.
@@ -140,12 +147,12 @@ impl Rounds {
         now + period / 2 + period / 128 * share as u32
     }
 
-    async fn run(self) {
+    async fn run(self, alarm: Alarm) {
         loop {
             let next = self.all().due.first().map(|(at, _)| *at);
             tokio::select! {
                 () = self.0.sooner.notified() => {}
-                () = tokio::time::sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => self.turn(),
+                () = alarm.wait(next.unwrap_or_else(Instant::now)), if next.is_some() => self.turn(),
             }
         }
     }

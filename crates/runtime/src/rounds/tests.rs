@@ -30,7 +30,7 @@ impl Site {
         let scripts = Scripts::usual(folder.path(), Path::new("/nowhere"), NodeName::new("a"));
         let agents = Arc::new(Agents::new(scripts, addresses.clone()));
         let (post, mailbox) = mailbox().unwrap();
-        Site { rounds: Rounds::start(agents, addresses, post), folder, mailbox }
+        Site { rounds: Rounds::start(agents, addresses, post).unwrap(), folder, mailbox }
     }
 
     fn runs(&self, runs: bool) {
