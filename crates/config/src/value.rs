@@ -1,13 +1,17 @@
 //! The typed value of the three files.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+mod devices;
+
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use core::time::Duration;
 use hearth_placement::Rules;
-use hearth_types::{FailurePolicy, FenceTask, NodeName, ResourceModel};
+use hearth_types::{FailurePolicy, NodeName, ResourceModel};
 use serde::{Deserialize, Serialize};
+
+pub use devices::{FenceDevice, FenceKind, FenceSettings, Fencing};
 
 /// Everything that the files say, checked.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -253,183 +257,6 @@ pub struct PingTarget {
     /// It is reached when one of these answers. None: it is a machine of the cluster, which says nothing of the network, and
     /// counts for nothing.
     pub addresses: Vec<IpAddr>,
-}
-
-/// Devices that can turn machines off (STONITH), and how long one may take.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fencing {
-    /// In the order of their lines, which is the order in which they are tried.
-    pub devices: Vec<FenceDevice>,
-    /// `timeout fence`: the longest that one order to one device may take. Default 20 s.
-    pub timeout: Duration,
-    /// `fencing_topology`: the levels for a machine, first choice first, each with the positions of devices that must all
-    /// work. A machine that is not named there has all devices in their order, each alone.
-    #[serde(default)]
-    pub topology: BTreeMap<NodeName, Vec<Vec<usize>>>,
-    /// `wait_for_all no`: one of two that boots alone may fence a peer that its devices call off (R-PAIR-6).
-    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
-    pub starts_alone: bool,
-}
-
-impl Default for Fencing {
-    fn default() -> Self {
-        Fencing {
-            devices: Vec::new(),
-            timeout: Duration::from_secs(20),
-            topology: BTreeMap::new(),
-            starts_alone: false,
-        }
-    }
-}
-
-impl Fencing {
-    /// Whether any device is configured: then no weaker permit is used (R-PAIR-1).
-    pub fn is_configured(&self) -> bool {
-        !self.devices.is_empty()
-    }
-
-    /// The shared disk on which machines are told to end themselves, if there is one (`stonith disk`).
-    pub fn disk(&self) -> Option<&FenceDevice> {
-        self.devices.iter().find(|device| device.kind == FenceKind::Disk)
-    }
-
-    /// The levels for a machine, whoever uses them, first choice first: positions of devices that must all work.
-    pub fn written(&self, target: &NodeName) -> Vec<Vec<usize>> {
-        let all = || (0..self.devices.len()).map(|position| Vec::from([position])).collect();
-        let mut levels: Vec<Vec<usize>> = self.topology.get(target).cloned().unwrap_or_else(all);
-        let covers = |position: &usize| self.devices.get(*position).is_some_and(|it| it.targets.contains_key(target));
-        let turns_off = |position: &usize| self.devices.get(*position).is_some_and(|it| !it.only_permits());
-        levels.retain(|level| level.iter().any(turns_off) && level.iter().all(covers));
-        levels
-    }
-
-    /// The same of which `user` can use every device.
-    pub fn levels(&self, user: &NodeName, target: &NodeName) -> Vec<Vec<usize>> {
-        let usable = |position: &usize| self.devices.get(*position).is_some_and(|it| it.is_usable_by(user));
-        let mut levels = self.written(target);
-        levels.retain(|level| user != target && level.iter().all(usable));
-        levels
-    }
-
-    /// How long that order to that device may take.
-    pub fn time_for(&self, device: &FenceDevice, task: FenceTask) -> Duration {
-        device.settings.time_for(task).unwrap_or(self.timeout)
-    }
-
-    /// How long `user` takes at worst to turn `target` off, until it has tried every device one after the other. `pill`: how
-    /// long the one on a shared disk may need until it proves something.
-    pub fn longest(&self, user: &NodeName, target: &NodeName, pill: Duration) -> Duration {
-        let longest = |position: usize| {
-            let device = self.devices.get(position)?;
-            Some(match device.kind {
-                FenceKind::Disk => self.timeout.max(pill),
-                _ => self.time_for(device, FenceTask::Off).max(self.time_for(device, FenceTask::Reboot)),
-            })
-        };
-        let tried = self.levels(user, target).into_iter().flatten().filter_map(longest);
-        tried.fold(Duration::ZERO, Duration::saturating_add)
-    }
-}
-
-/// One device that can turn machines off.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FenceDevice {
-    /// Its type, with a number behind it where the type stands more than once: `fence_ipmilan`, `fence_ipmilan#2`.
-    pub name: String,
-    /// The program, by its full path; of a shared disk the device.
-    pub program: String,
-    /// How it is spoken to.
-    pub kind: FenceKind,
-    /// The only machine that can use it; none: every machine.
-    pub user: Option<NodeName>,
-    /// Machines that cannot use it.
-    #[serde(default)]
-    pub barred: BTreeSet<NodeName>,
-    /// Machines that it can turn off, with the name of each there.
-    pub targets: BTreeMap<NodeName, String>,
-    /// Whether a fenced machine is left off.
-    pub stays_off: bool,
-    /// How its program is spoken to, where that is not the usual way.
-    #[serde(default, skip_serializing_if = "FenceSettings::is_usual")]
-    pub settings: FenceSettings,
-    /// What the program is told besides. Never serialised: among it are passwords.
-    #[serde(skip)]
-    pub params: Vec<(String, String)>,
-}
-
-impl FenceDevice {
-    /// Whether that machine can use it.
-    pub fn is_usable_by(&self, user: &NodeName) -> bool {
-        self.user.as_ref().is_none_or(|only| only == user) && !self.barred.contains(user)
-    }
-}
-
-impl FenceDevice {
-    /// Whether its program turns nothing off (`fence_heuristics_ping`): it only says whether the devices behind it on its level
-    /// may. Alone it would prove that a machine is off which runs on.
-    pub fn only_permits(&self) -> bool {
-        let name = self.program.rsplit('/').next().unwrap_or_default();
-        self.kind == FenceKind::Agent && name.starts_with("fence_heuristics_")
-    }
-
-    /// Whether it can be asked if a machine is off, as far as its name tells: who has no key to the disks may well be on.
-    pub(crate) fn knows_power(&self) -> bool {
-        let name = self.program.rsplit('/').next().unwrap_or_default();
-        self.kind == FenceKind::Agent && !self.only_permits() && !matches!(name, "fence_scsi" | "fence_mpath")
-    }
-}
-
-impl core::fmt::Debug for FenceDevice {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("FenceDevice").field("name", &self.name).field("targets", &self.targets).finish_non_exhaustive()
-    }
-}
-
-/// `pcmk_...` of a device: how its program is spoken to, as Pacemaker does. Actions are `off`, `reboot`, `on`, `status` and
-/// `monitor`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct FenceSettings {
-    /// The parameter that names the machine (`pcmk_host_argument`), `none`: it is told no name; none: as the program says.
-    pub argument: Option<String>,
-    /// What the program is told for an action (`pcmk_monitor_action`) where that is another word.
-    pub words: BTreeMap<String, String>,
-    /// How long an action may take (`pcmk_off_timeout`); one that is not named: `timeout fence`.
-    pub timeouts: BTreeMap<String, Duration>,
-    /// How often an action that fails is tried within its time (`pcmk_reboot_retries`); one that is not named: once.
-    pub tries: BTreeMap<String, u32>,
-}
-
-impl FenceSettings {
-    /// Whether nothing is said.
-    pub fn is_usual(&self) -> bool {
-        *self == FenceSettings::default()
-    }
-
-    fn time_for(&self, task: FenceTask) -> Option<Duration> {
-        let of = |action: &str| self.timeouts.get(action).copied();
-        match task {
-            // What is left off was to be rebooted, by the words of Pacemaker, and the other way round.
-            FenceTask::Off => of("off").or_else(|| of("reboot")),
-            FenceTask::Reboot => of("reboot").or_else(|| of("off")),
-            FenceTask::On => of("on"),
-            FenceTask::Check => of("monitor"),
-            FenceTask::Status => of("status"),
-        }
-    }
-}
-
-/// How the program of a fence device is spoken to.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum FenceKind {
-    /// `fence_*` of fence-agents: options on standard input, a line each.
-    Agent,
-    /// `external/*` of cluster-glue: options in the environment, action and host as arguments.
-    Plugin,
-    /// A poison pill on a shared disk, whose path stands for the program: the machine itself must read it, or be reset by
-    /// its watchdog.
-    Disk,
 }
 
 /// What lets one machine of two go on alone (protocol section 5).
