@@ -37,7 +37,12 @@ fn nothing_passes_until_the_holder_dies_or_the_time_is_over() {
     until("its time is over, though it is held", || ways() == [true; 2]);
     drop(held);
 
-    let held = Cut::new("eth0", Duration::from_secs(3600)).unwrap();
+    // A child that another test is starting has a copy of the socket for a moment, and the table lasts as long.
+    let next = std::cell::OnceCell::new();
+    until("the next one is taken", || {
+        Cut::new("eth0", Duration::from_secs(3600)).is_ok_and(|cut| next.set(cut).is_ok())
+    });
+    let held = next;
     assert_eq!(ways(), [false; 2]);
     drop(held);
     until("nobody holds it", || ways() == [true; 2]);
