@@ -99,7 +99,7 @@ pub(crate) fn fencing(cluster: &ClusterConfig) -> Vec<String> {
         }
     };
     let alone =
-        "wait_for_all no: a node that boots alone serves if the other one is off, which may have had newer data";
+        "wait_for_all no: a node that boots alone serves if the other one is off, even if that one has newer data";
     targets.map(line).chain(fencing.starts_alone.then(|| alone.to_owned())).collect()
 }
 

@@ -70,7 +70,7 @@ fn names(file: &File, written: &WrittenDevice, report: &mut Report) {
     }
 }
 
-/// `wait_for_all` is of two nodes with fence devices, and `no` of devices that can be asked (R-PAIR-6).
+/// `wait_for_all` needs two nodes and a fence device; `no` needs devices that can say whether a node is off (R-PAIR-6).
 pub(crate) fn of_a_lone_start(file: &File, report: &mut Report) {
     let (Some(span), cluster) = (file.wait_for_all.clone(), &file.cluster) else { return };
     let fencing = &cluster.fencing;

@@ -240,7 +240,7 @@ impl Fencing {
         if self.rests_for(cluster, requests, peer) {
             return format!("{peer} is lost, and is fenced when the maintenance ends: `hearth maintenance off`");
         }
-        // Who is fenced only if it is off takes no turn.
+        // The peer is fenced only if it is off, so there is no turn to wait for.
         let delay = match self.asks_to_start_alone(cluster, lease) {
             true => Duration::ZERO,
             false => lease.watchdog.fencing_delay(cluster, now, peer),

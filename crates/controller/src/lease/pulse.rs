@@ -105,7 +105,7 @@ pub struct Pulse {
     renew_period: Duration,
     /// None: no address.
     serving: Option<Arc<BTreeSet<ResourceId>>>,
-    /// The peer's heartbeat is what wakes this node for its own.
+    /// This node beats right behind the peer, whose heartbeat wakes it while it listens.
     follows: bool,
     /// When the controller has something to judge.
     ends_at: Timestamp,
