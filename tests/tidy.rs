@@ -39,10 +39,9 @@ const NEEDS_BROWSER: &str = "#[ignore = \"needs Chromium: ./run browser\"]";
 const ARROWS: &[(&str, &[&str])] = &[
     ("types", &[]),
     ("placement", &["types"]),
-    ("balance", &[]),
     ("wire", &["types"]),
     ("config", &["types", "placement"]),
-    ("director", &["types", "balance", "config"]),
+    ("director", &["types", "config"]),
     ("control", &["types"]),
     ("cib", &["types"]),
     ("fencer", &["types"]),
@@ -57,11 +56,13 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("recording", &["types", "wire", "controller"]),
     ("sim", &["types", "wire", "config", "control", "slots", "controller", "recording"]),
-    ("agents", &["types", "balance"]),
+    ("net", &["types"]),
+    ("agents", &["types", "net"]),
+    ("lvs", &["net", "agents", "director"]),
     ("lab", &["types", "control"]),
     (
         "runtime",
-        &["types", "balance", "wire", "config", "director", "control", "slots", "controller", "recording", "agents"],
+        &["types", "wire", "config", "director", "control", "slots", "controller", "recording", "net", "agents", "lvs"],
     ),
     (
         "hearth",
@@ -96,7 +97,6 @@ const WHOLE_NODE: usize = 44;
 /// Crates without the standard library.
 const CORE: &[&str] = &[
     "types",
-    "balance",
     "wire",
     "config",
     "director",

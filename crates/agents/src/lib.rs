@@ -14,14 +14,15 @@
 
 #![deny(unsafe_code)]
 
+mod address;
 pub mod alert;
+pub mod balance;
 pub mod cancel;
 mod check;
 pub mod fence;
 pub mod filesystem;
 mod lives;
 pub mod manual;
-pub mod net;
 pub mod process;
 mod reason;
 pub mod runner;

@@ -1,10 +1,10 @@
 //! One operation on one resource, whatever its agent is.
 
+use crate::balance::{self, BalanceOps};
 use crate::cancel::Cancel;
 use crate::check;
 use crate::filesystem;
 use crate::lives::{Lives, Told};
-use crate::net::lvs::{self, BalanceOps};
 use crate::script::{self, Scripts};
 use hearth_types::{
     AddressSpec, AgentClass, OpAction, OpOutcome, OpRequest, OpResult, ResourceKind, ResourceSpec, ScriptName,
@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 /// What an [`AddressOps`] gives back.
 pub type AddressFuture<'a> = Pin<Box<dyn Future<Output = OpOutcome> + Send + 'a>>;
 
-/// Operations on addresses, as the network side of this crate implements them.
+/// Operations on addresses, implemented for [`hearth_net::AddressAgent`].
 pub trait AddressOps: Send + Sync {
     /// Does what `request` says to `address`, which is the address of its resource. The caller ends it at the request's
     /// timeout, and at once on cancellation, by dropping the future.
@@ -121,7 +121,7 @@ impl Agents {
 
 /// Who keeps that resource, if it is virtual servers.
 fn balancer(resource: &ResourceSpec) -> Option<&'static dyn BalanceOps> {
-    lvs::keeper().filter(|keeper| resource.kind == ResourceKind::Script && keeper.is_one(resource))
+    balance::keeper().filter(|keeper| resource.kind == ResourceKind::Script && keeper.is_one(resource))
 }
 
 /// Ends what does not end by itself.
@@ -147,7 +147,7 @@ fn late(request: &OpRequest) -> Option<OpOutcome> {
 }
 
 /// `60 s` or `250 ms`, for messages.
-pub(crate) fn span(span: Duration) -> String {
+pub fn span(span: Duration) -> String {
     match span.as_millis() {
         millis if millis % 1000 == 0 => format!("{} s", millis / 1000),
         millis => format!("{millis} ms"),

@@ -1,50 +1,9 @@
 //! Kernel interfaces without a safe wrapper: the only unsafe code of this crate.
 #![allow(unsafe_code)]
 
-use socket2::SockAddr;
-use std::mem::size_of;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-
-/// Address of an AF_PACKET socket: one protocol on one interface. No library here builds a `sockaddr_ll`.
-pub(crate) fn link_address(index: u32, protocol: u16) -> SockAddr {
-    let address = libc::sockaddr_ll {
-        sll_family: libc::AF_PACKET as u16,
-        sll_protocol: protocol.to_be(),
-        sll_ifindex: index as i32,
-        sll_hatype: 0,
-        sll_pkttype: 0,
-        sll_halen: 6,
-        sll_addr: [0; 8],
-    };
-    let mut storage = socket2::SockAddrStorage::zeroed();
-    // SAFETY: a sockaddr_ll is smaller than the storage, which is aligned for every kind of socket address, and its
-    // length and family are those that were written.
-    unsafe {
-        *storage.view_as::<libc::sockaddr_ll>() = address;
-        SockAddr::new(storage, size_of::<libc::sockaddr_ll>() as libc::socklen_t)
-    }
-}
-
-/// Puts before each frame of a packet socket what the kernel or the card has still to do to it, in both directions: a checksum,
-/// or parting what is longer than the wire takes.
-pub(crate) fn with_offloads(socket: &socket2::Socket) -> std::io::Result<()> {
-    /// Of linux/if_packet.h.
-    const PACKET_VNET_HDR: libc::c_int = 15;
-    let (on, length) = (1 as libc::c_int, size_of::<libc::c_int>() as libc::socklen_t);
-    // SAFETY: the kernel reads one number, which lives through the call; the descriptor is open.
-    let result = unsafe {
-        libc::setsockopt(socket.as_raw_fd(), libc::SOL_PACKET, PACKET_VNET_HDR, (&raw const on).cast(), length)
-    };
-    if result == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()) }
-}
-
-/// Lets tokio wait for a netlink socket.
-pub(crate) fn registered(socket: crate::net::Socket) -> std::io::Result<AsyncFd<crate::net::Socket>> {
-    // SAFETY: the socket owns its descriptor, always names the same one, and lives as long as its registration.
-    unsafe { Ok(AsyncFd::register(socket)?) }
-}
 
 /// A descriptor that is readable once that process has ended.
 pub(crate) fn process(pid: libc::pid_t) -> std::io::Result<AsyncFd<OwnedFd>> {

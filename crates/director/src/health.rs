@@ -1,8 +1,8 @@
 //! What is known of one check: whether its server may have connections, and when it is looked at again.
 
+use crate::balance::Pace;
 use alloc::string::String;
 use core::time::Duration;
-use hearth_balance::Pace;
 use hearth_types::Timestamp;
 
 /// After a first failure, or a first good answer, the next look follows at once: most outages are over or certain by then.

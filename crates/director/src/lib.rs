@@ -10,6 +10,7 @@
 
 extern crate alloc;
 
+pub mod balance;
 mod fault;
 mod health;
 mod hosts;
@@ -25,9 +26,9 @@ pub use hosts::{HOSTS_MAX, Hosts, ROUND};
 pub use machine::{CheckId, Director, Event, Input, OPEN_MAX, Orders, Output, Role, Target};
 pub use table::Table;
 
+use crate::balance::VirtualServer;
 use alloc::string::String;
 use alloc::vec::Vec;
-use hearth_balance::VirtualServer;
 
 /// Schedulers of the kernel.
 pub const SCHEDULERS: &[&str] =

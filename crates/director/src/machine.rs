@@ -1,5 +1,6 @@
 //! The machine that decides which real servers get connections.
 
+use crate::balance::{Agent, Change, Check, Held, Load, Method, RealServer, Service, Share, Shares, VirtualServer};
 use crate::health::{Health, State};
 use crate::table::{Table, after, changes};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -9,7 +10,6 @@ use alloc::vec::Vec;
 use core::fmt;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
-use hearth_balance::{Agent, Change, Check, Held, Load, Method, RealServer, Service, Share, Shares, VirtualServer};
 use hearth_types::Timestamp;
 
 /// Most checks that are open side by side.

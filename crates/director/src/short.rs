@@ -2,6 +2,7 @@
 //!
 //! `serve ADDRESS:PORT[/udp] METHOD SERVER[*WEIGHT]... [scheduler NAME] [persistent SECONDS] [fallback SERVER] [check ...]`
 
+use crate::balance::{Agent, Check, Http, Method, Pace, Protocol, Question, RealServer, Service, VirtualServer};
 use crate::fault::{Fault, Faults};
 use crate::place::{Places, QUOTES, Word};
 use crate::{Balancer, Parsed, SCHEDULERS};
@@ -11,7 +12,6 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
-use hearth_balance::{Agent, Check, Http, Method, Pace, Protocol, Question, RealServer, Service, VirtualServer};
 use hearth_config::Environment;
 
 /// Out after two failures, back after two good answers.

@@ -1,8 +1,8 @@
 //! What the kernel's table holds, what it should hold, and the way from one to the other.
 
+use crate::balance::{Change, Held, Service, Share, Shares};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
-use hearth_balance::{Change, Held, Service, Share, Shares};
 
 /// Virtual servers with what each has behind it.
 pub type Table = BTreeMap<Service, (Held, Shares)>;

@@ -2,7 +2,7 @@
 
 mod machine;
 
-use hearth_balance::{Agent, Change, Check, Load, Service};
+use hearth_director::balance::{Agent, Change, Check, Load, Service};
 use hearth_director::{
     Director, Hosts, Input, Orders, Output, ROUND, Role, State, Table, Target, ldirectord, short, table,
 };
@@ -42,7 +42,7 @@ fn ip(last: u8) -> IpAddr {
     IpAddr::from([192, 0, 2, last])
 }
 
-fn servers(text: &str) -> Vec<hearth_balance::VirtualServer> {
+fn servers(text: &str) -> Vec<hearth_director::balance::VirtualServer> {
     ldirectord::parse(text, &Machine).balancer.expect("a good file").servers
 }
 

@@ -2,8 +2,8 @@
 
 mod machine;
 
-use hearth_balance::{Method, Question, VirtualServer};
 use hearth_config::Level;
+use hearth_director::balance::{Method, Question, VirtualServer};
 use hearth_director::{Parsed, ldirectord};
 use machine::Machine;
 use proptest::prelude::*;

@@ -2,7 +2,7 @@
 
 mod machine;
 
-use hearth_balance::{Agent, Method};
+use hearth_director::balance::{Agent, Method};
 use hearth_director::short;
 use machine::Machine;
 

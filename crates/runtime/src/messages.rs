@@ -2,9 +2,9 @@
 
 use crate::media::Ready;
 use crate::self_fence::Trigger;
-use hearth_agents::net::Gate;
 use hearth_config::Config;
 use hearth_controller::{Draft, Input, Output};
+use hearth_net::Gate;
 use hearth_wire::KeyRing;
 use std::collections::BTreeSet;
 use std::io::{self, Read, Write};

@@ -5,11 +5,9 @@ mod lacking;
 use crate::files::System;
 use crate::messages::{News, Post};
 use crate::urgent;
-use hearth_agents::net::{
-    self, AddressAgent, Announcer, AskEvent, Asker, Loss, NetEvent, Question, Relay, Snapshot, Watch,
-};
 use hearth_config::Config;
 use hearth_controller::{AddressChange, Carrier, Input};
+use hearth_net::{AddressAgent, Announcer, AskEvent, Asker, Loss, NetEvent, Question, Relay, Snapshot, Watch};
 use hearth_types::{AddressSpec, NodeName, ResourceId, ResourceKind, ResourceSpec};
 use lacking::Lacking;
 use std::collections::BTreeMap;
@@ -140,9 +138,9 @@ impl Network {
         match event {
             NetEvent::Carrier { interface, carrier } => {
                 let carrier = match carrier {
-                    net::Carrier::Up => Carrier::Up,
-                    net::Carrier::Down => Carrier::Down,
-                    net::Carrier::Unknown => Carrier::Unknown,
+                    hearth_net::Carrier::Up => Carrier::Up,
+                    hearth_net::Carrier::Down => Carrier::Down,
+                    hearth_net::Carrier::Unknown => Carrier::Unknown,
                 };
                 self.post.input(Input::CarrierChanged { interface, carrier });
             }
@@ -240,7 +238,7 @@ fn answered(post: &Post, answer: AskEvent<Subject>) {
             post.input(Input::WireTrouble { resource, trouble });
         }
         AskEvent::Answered { key: Subject::Peer(node, _), hardware } => {
-            let hardware = Some(hardware).filter(|hardware| hardware != net::ECHO);
+            let hardware = Some(hardware).filter(|hardware| hardware != hearth_net::ECHO);
             post.input(Input::PeerAnswered { node, hardware });
         }
         AskEvent::Proxy { hardware, .. } => {

@@ -1,12 +1,12 @@
 //! `checktype` and `service`: what a real server is asked.
 
 use super::Entry;
+use crate::balance::{Http, Protocol, Question, Service};
 use crate::fault::Fault;
 use crate::place::Places;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use hearth_balance::{Http, Protocol, Question, Service};
 
 /// A service of which nothing but its port is known: it must take a connection.
 const UNKNOWN: &str = "";

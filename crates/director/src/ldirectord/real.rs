@@ -1,12 +1,12 @@
 //! `real` and `fallback`: who is behind a virtual server.
 
 use super::Entry;
+use crate::balance::{Method, Service};
 use crate::fault::Fault;
 use crate::place::{Places, QUOTES, Word};
 use alloc::format;
 use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
-use hearth_balance::{Method, Service};
 
 const METHODS: &[(&str, Method)] = &[("gate", Method::Direct), ("masq", Method::Nat), ("ipip", Method::Tunnel)];
 

@@ -4,6 +4,7 @@ use super::check::{Asked, Ends, Look, port_of};
 use super::real::{self, Real};
 use super::{Entry, Section, Settings, ignored, memory, number, yes};
 use crate::SCHEDULERS;
+use crate::balance::{Check, Method, Pace, Question, RealServer, Service, VirtualServer};
 use crate::fault::Fault;
 use crate::place::Places;
 use alloc::collections::BTreeSet;
@@ -12,7 +13,6 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use core::time::Duration;
-use hearth_balance::{Check, Method, Pace, Question, RealServer, Service, VirtualServer};
 
 /// From one check to the next where the file names no `checkinterval`; a program is started less often.
 const EVERY: Duration = Duration::from_secs(1);

@@ -2,10 +2,11 @@
 
 use super::place::Place;
 use crate::daemon::Folders;
-use hearth_agents::net::lvs::{BalanceOps, Daemon, Ipvs};
+use hearth_agents::balance::BalanceOps;
 use hearth_agents::runner::AddressFuture;
 use hearth_control::{BalanceReply, BalanceRequest, BalanceView};
 use hearth_director::Role;
+use hearth_lvs::{Daemon, Ipvs};
 use hearth_types::{NodeName, OpAction, OpOutcome, OpRequest, ResourceSpec};
 use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;

@@ -1,10 +1,10 @@
 //! Files of virtual servers: where they lie, what they say, and how complaints about them look.
 
 use crate::files::{System, read_text, render_one};
-use hearth_agents::net::lvs::check::pattern_fault;
-use hearth_balance::{Question, VirtualServer};
 use hearth_config::{Complaint, Config, Environment, FileKind, Level};
+use hearth_director::balance::{Question, VirtualServer};
 use hearth_director::{Balancer, Fault, ldirectord, short};
+use hearth_lvs::check::pattern_fault;
 use hearth_types::{GroupSpec, ResourceSpec};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -192,7 +192,7 @@ pub fn of_group(group: &GroupSpec, balancer: &Balancer, machine: &dyn Environmen
         told.push(format!("{ip} is in no resource of its line: write {ip} there, or nobody answers"));
     }
     let reals = || balancer.servers.iter().flat_map(|server| &server.servers);
-    let nat = reals().any(|real| real.method == hearth_balance::Method::Nat);
+    let nat = reals().any(|real| real.method == hearth_director::balance::Method::Nat);
     if nat && own.len() < 2 {
         told.push(
             "NAT: the real servers send their answers through this machine; the address that is their gateway must move too: \

@@ -2,11 +2,11 @@
 
 use super::client::{SYNC, daemon_of};
 use super::place::Place;
-use hearth_agents::net::lvs::sync::{self, To};
-use hearth_agents::net::lvs::{Daemon, Ipvs, settings, translate};
-use hearth_balance::{Change, Method, VirtualServer};
 use hearth_config::{Config, Medium};
+use hearth_director::balance::{Change, Method, VirtualServer};
 use hearth_director::{Role, Table};
+use hearth_lvs::sync::{self, To};
+use hearth_lvs::{Daemon, Ipvs, settings, translate};
 use nix::ifaddrs::getifaddrs;
 use std::collections::BTreeSet;
 use std::io;

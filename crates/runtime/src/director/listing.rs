@@ -1,8 +1,8 @@
 //! The kernel's table as ipvsadm prints it, with what the directors of this machine know of each real server.
 
-use hearth_agents::net::lvs::{Counted, Counters, Ipvs, Listed};
-use hearth_balance::{Method, Service};
 use hearth_control::{BalanceView, RealState, RealView};
+use hearth_director::balance::{Method, Service};
+use hearth_lvs::{Counted, Counters, Ipvs, Listed};
 use std::fmt::Write;
 use std::io;
 use std::time::Duration;
@@ -181,7 +181,7 @@ pub fn said(real: &RealView) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hearth_balance::{Held, Share};
+    use hearth_director::balance::{Held, Share};
 
     #[test]
     fn it_looks_as_ipvsadm_prints_it_and_is_saved_as_it_reads_it() {

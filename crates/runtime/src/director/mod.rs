@@ -18,8 +18,8 @@ mod wire;
 use client::Directors;
 pub use client::{ask_all, views};
 pub use files::{File, Read, directors, file_of, is_kept, of_group, read};
-pub use hearth_agents::net::lvs::real_server;
-pub use hearth_balance::{Question, RealServer, VirtualServer};
+pub use hearth_director::balance::{Question, RealServer, VirtualServer};
+pub use hearth_lvs::real_server;
 
 use crate::daemon::{Folders, configuration};
 use crate::log::Log;
@@ -34,7 +34,7 @@ use std::io;
 /// # Errors
 /// This program's own path cannot be read.
 pub fn begin(folders: &Folders, node: &NodeName) -> io::Result<()> {
-    hearth_agents::net::lvs::keep_by(Box::new(Directors::beside(folders, node)?));
+    hearth_agents::balance::keep_by(Box::new(Directors::beside(folders, node)?));
     Ok(())
 }
 

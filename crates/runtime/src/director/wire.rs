@@ -1,9 +1,9 @@
 //! Asks the hosts of real servers on this machine's wires whether they are there: checks know it only by their timeouts.
 
 use crate::clock;
-use hearth_agents::net::{AskEvent, Asker, Question, Snapshot};
-use hearth_balance::VirtualServer;
+use hearth_director::balance::VirtualServer;
 use hearth_director::{HOSTS_MAX, Hosts, Input, ROUND};
+use hearth_net::{AskEvent, Asker, Question, Snapshot};
 use hearth_types::Timestamp;
 use std::collections::BTreeSet;
 use std::net::IpAddr;

@@ -4,8 +4,8 @@
 mod table;
 
 use crate::clock;
-use hearth_agents::net::{AddressAgent, Gate, Snapshot, Ticked};
 use hearth_controller::{Input, Output};
+use hearth_net::{AddressAgent, Gate, Snapshot, Ticked};
 use hearth_types::{AddressSpec, OpAction, ResourceId, ResourceKind, ResourceSpec, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

@@ -2,8 +2,8 @@
 
 use super::{Addresses, Door, Gatekeeper, LAST_ANSWERS, Names};
 use crate::table::{Cells, compare};
-use hearth_agents::net::Ticked;
 use hearth_controller::{Input, Output};
+use hearth_net::Ticked;
 use hearth_types::{
     AddressSpec, AgentClass, OnStopFail, OpAction, OpId, OpRequest, OpTimeouts, ResourceId, ResourceKind, ResourceSpec,
     Timestamp,

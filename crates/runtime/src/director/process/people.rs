@@ -2,8 +2,8 @@
 
 use super::Process;
 use crate::clock;
-use hearth_balance::VirtualServer;
 use hearth_control::{BalanceReply, BalanceRequest, BalanceView, RealState, RealView, VirtualView};
+use hearth_director::balance::VirtualServer;
 use hearth_director::{Input, Orders, Role, State, Target};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -89,7 +89,7 @@ impl Process {
 
     fn view_of(&self, server: &VirtualServer) -> VirtualView {
         let now = clock::now();
-        let real = |real: &hearth_balance::RealServer| {
+        let real = |real: &hearth_director::balance::RealServer| {
             let (state_of_check, since, reason) = self.director.state(now, real);
             let ordered = self.director.ordered(real);
             let state = match state_of_check {

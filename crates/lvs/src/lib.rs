@@ -1,0 +1,15 @@
+//! Virtual servers in the kernel (IPVS) and health checks of their real servers.
+//!
+//! `hearth-director` decides what the table should contain; this crate reads the table, applies changes and runs checks.
+#![forbid(unsafe_code)]
+
+pub mod check;
+pub mod ipvs;
+pub mod real_server;
+pub mod settings;
+pub mod sync;
+pub mod translate;
+
+pub use check::Checker;
+pub use ipvs::{Counted, Counters, Ipvs, Listed};
+pub use sync::Daemon;

@@ -1,0 +1,415 @@
+//! Start, stop, probe and monitor of an address over netlink, with a kernel lifetime (R-LEASE-11).
+
+mod renewal;
+
+use super::held::{Held, HeldAddress};
+use super::link::{Address, Link, MADE_BY, Snapshot};
+use super::mirror::Mirror;
+use super::netlink::{ACK, Builder, CREATE, Netlink, REPLACE, REQUEST};
+use super::onlink::{self, MADE_BY_US};
+use super::relay::Handover;
+use super::rules::octets;
+use hearth_types::{AddressSpec, OpAction, OpOutcome, OpRequest, ResourceKind, Timestamp};
+use nix::sys::socket::SockProtocol;
+use nix::time::{ClockId, clock_gettime};
+use std::collections::BTreeSet;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+/// The kernel's limit for a label, its closing zero included.
+const LABEL: usize = 16;
+/// An address without a maker's number that lives no longer was put there by a hearthd, which gives it little more than
+/// deadtime; the machine's own have no end, or one that DHCP counts in hours.
+const LONGEST: Duration = Duration::from_secs(600);
+/// The native agent of IPaddr, IPaddr2 and IPv6addr. All calls take microseconds; any thread may make them.
+#[derive(Debug)]
+pub struct AddressAgent {
+    netlink: Netlink,
+    /// Renews, and nothing else: what it does is no news to [`super::Watch`].
+    renewals: Netlink,
+    held: Held,
+    /// Looked for when they were to be renewed, and not found: they come by a start, if at all.
+    absent: Mutex<BTreeSet<IpAddr>>,
+    lists: Arc<Mirror>,
+    pub(super) handover: Handover,
+    /// What was renewed last.
+    renewed: Mutex<Option<renewal::Queue>>,
+}
+
+impl AddressAgent {
+    /// Opens its sockets.
+    pub fn new() -> io::Result<AddressAgent> {
+        let netlink = Netlink::open(SockProtocol::NetlinkRoute, 0)?;
+        let renewals = Netlink::open(SockProtocol::NetlinkRoute, 0)?;
+        let held = Held::changed_by(netlink.port(), renewals.port());
+        let lists = Arc::new(Mirror::without(renewals.port())?);
+        let (absent, handover, renewed) = Default::default();
+        Ok(AddressAgent { netlink, renewals, held, absent, lists, handover, renewed })
+    }
+
+    /// The kernel's lists, as this agent sees them.
+    pub fn lists(&self) -> Arc<Mirror> {
+        self.lists.clone()
+    }
+
+    /// What it did, for [`super::Watch::start`].
+    pub fn held(&self) -> Held {
+        self.held.clone()
+    }
+
+    /// Runs one operation on an address resource; any other resource is refused.
+    pub fn run(&self, request: &OpRequest) -> OpOutcome {
+        let ResourceKind::Address(spec) = &request.resource.kind else {
+            return failed(format!("{} is not an address", request.resource.id));
+        };
+        let result = match request.action {
+            OpAction::Probe | OpAction::Monitor => {
+                self.now(spec.ip).and_then(|lists| self.look(request.action, spec, home(&lists, spec), &lists))
+            }
+            OpAction::Start => self.start(spec, request.lifetime, request.not_after).map(|()| true),
+            OpAction::Stop => self.withdraw(spec.ip).map(|_| true),
+            _ => Ok(true),
+        };
+        outcome(result)
+    }
+
+    /// The answers to probes and monitors, in their order, by one look at the kernel's lists: hundreds cost little more than
+    /// one.
+    pub fn look_at(&self, requests: &[&OpRequest]) -> Vec<OpOutcome> {
+        // One of IPv6, if there is any, is asked for in another way.
+        let ips = requests.iter().filter_map(|request| Some(request.resource.address()?.ip));
+        let lists = match self.now(ips.max_by_key(IpAddr::is_ipv6).unwrap_or(Ipv4Addr::UNSPECIFIED.into())) {
+            Ok(lists) => lists,
+            Err(error) => return vec![failed(error); requests.len()],
+        };
+        let networks = lists.networks();
+        let answer = |request: &&OpRequest| match request.resource.address() {
+            Some(spec) => outcome(self.look(request.action, spec, home(&networks, spec), &lists)),
+            None => failed(format!("{} is not an address", request.resource.id)),
+        };
+        requests.iter().map(answer).collect()
+    }
+
+    fn now(&self, ip: IpAddr) -> Result<Arc<Snapshot>, String> {
+        self.lists.look(ip).map_err(unreadable)
+    }
+
+    /// A probe asks whether it is here at all, a monitor whether it is as it should be: on the interface `home`.
+    fn look(
+        &self,
+        action: OpAction,
+        spec: &AddressSpec,
+        home: Option<u32>,
+        snapshot: &Snapshot,
+    ) -> Result<bool, String> {
+        match action {
+            OpAction::Monitor => self.monitor(spec, home, snapshot),
+            _ => Ok(snapshot.holders(spec.ip).any(|(address, _)| self.is_ours(address))),
+        }
+    }
+
+    /// Whether this daemon or one before it put the address there. Any other is the machine's own, named by mistake or
+    /// added by hand: it is neither taken over nor taken away, or the machine could lose its network.
+    pub(super) fn is_ours(&self, address: &Address) -> bool {
+        self.held.lock().get(&address.ip).is_some_and(|held| held.index == address.index) || is_a_daemons(address)
+    }
+
+    /// The route that the kernel would otherwise make, and end with the address.
+    fn reach_neighbours(&self, ip: IpAddr, held: &HeldAddress) -> Result<(), String> {
+        let IpAddr::V6(ip) = ip else { return Ok(()) };
+        onlink::add(&self.netlink, ip, held.prefix, held.index)
+            .map_err(|error| format!("no route to the neighbours of {ip}/{} can be made: {error}", held.prefix))
+    }
+
+    /// Those of these addresses that this machine has by somebody else's hand.
+    pub fn the_machines_own(&self, ips: &[IpAddr]) -> BTreeSet<IpAddr> {
+        let snapshot = Snapshot::read().unwrap_or_default();
+        let is_own = |ip: &&IpAddr| snapshot.holders(**ip).any(|(address, _)| !self.is_ours(address));
+        ips.iter().filter(is_own).copied().collect()
+    }
+
+    /// Those of these addresses that this machine has as a real server of a director: on lo.
+    pub fn behind_directors(&self, ips: &BTreeSet<IpAddr>) -> BTreeSet<IpAddr> {
+        let snapshot = Snapshot::read().unwrap_or_default();
+        let is_behind = |ip: &&IpAddr| snapshot.holders(**ip).any(|(_, link)| link.is_loopback());
+        ips.iter().filter(is_behind).copied().collect()
+    }
+
+    fn monitor(&self, spec: &AddressSpec, home: Option<u32>, snapshot: &Snapshot) -> Result<bool, String> {
+        let holders = || snapshot.holders(spec.ip).filter(|(address, _)| self.is_ours(address));
+        let Some((address, link)) = holders().find(|(address, _)| home.is_none_or(|home| home == address.index)) else {
+            return match holders().next() {
+                Some((_, link)) => Err(format!("{} is on {}, where it does not belong", spec.ip, link.name)),
+                None => Ok(false),
+            };
+        };
+        if !link.is_up() {
+            return Err(format!("{} is on {}, which is down", spec.ip, link.name));
+        }
+        if address.flags & libc::IFA_F_DADFAILED != 0 {
+            return Err(format!("another machine on the wire of {} has {} (duplicate address)", link.name, spec.ip));
+        }
+        Ok(true)
+    }
+
+    /// Puts the address onto its interface (`lifetime` in whole seconds, rounded up; none: for ever), or takes over one
+    /// that is there. Not after `not_after`.
+    pub fn start(
+        &self,
+        spec: &AddressSpec,
+        lifetime: Option<Duration>,
+        not_after: Option<Timestamp>,
+    ) -> Result<(), String> {
+        self.handover.take_back(spec.ip);
+        let snapshot = self.now(spec.ip)?;
+        // A real server has its virtual address on lo, and keeps it there while it is the director (R-LEASE-13).
+        let is_for_lo = spec.interface.as_deref() == Some("lo");
+        let in_the_way =
+            |(address, link): &(&Address, &Link)| !self.is_ours(address) && (is_for_lo || !link.is_loopback());
+        if let Some((address, holder)) = snapshot.holders(spec.ip).find(in_the_way) {
+            let (ip, prefix, name) = (spec.ip, address.prefix, &holder.name);
+            return Err(format!(
+                "{ip} is an address of this machine already, on {name}, and hearthd did not put it there: it is left alone. Take it \
+                 out of haresources, or, if nothing else needs it, run `ip addr del {ip}/{prefix} dev {name}`"
+            ));
+        }
+        let (link, prefix) = snapshot.home(spec)?;
+        if !link.is_up() {
+            return Err(format!(
+                "{} is down, so {} cannot be served: ip link set {} up",
+                link.name, spec.ip, link.name
+            ));
+        }
+        let present = |address: &Address| {
+            address.index == link.index && spec.prefix.is_none_or(|prefix| prefix == address.prefix)
+        };
+        for (address, holder) in snapshot.holders(spec.ip).filter(|(it, _)| !present(it) && self.is_ours(it)) {
+            // Here on the wrong interface or with another prefix: it would answer from there too.
+            promote_secondaries(holder, spec.ip)?;
+            self.delete(address)
+                .map_err(|error| format!("{} cannot be moved off {}: {error}", spec.ip, holder.name))?;
+        }
+        promote_secondaries(link, spec.ip)?;
+        let kept = snapshot.holders(spec.ip).map(|(address, _)| address).find(|address| present(address));
+        let held = HeldAddress {
+            index: link.index,
+            prefix: kept.map_or(prefix, |address| address.prefix),
+            label: label(spec, link)?,
+            broadcast: broadcast(spec, prefix),
+            valid_until: None,
+            lost: false,
+            changed: false,
+        };
+        let mut all = self.held.change();
+        not_too_late(spec.ip, not_after)?;
+        let before = Instant::now();
+        set(&self.netlink, spec.ip, &held, lifetime)
+            .map_err(|error| format!("the kernel refused {}/{} on {}: {error}", spec.ip, held.prefix, link.name))?;
+        self.reach_neighbours(spec.ip, &held)?;
+        all.insert(spec.ip, HeldAddress { valid_until: lifetime.map(|span| before + whole_seconds(span)), ..held });
+        Ok(())
+    }
+
+    /// Takes the address away from every interface; says whether it was here.
+    pub fn withdraw(&self, ip: IpAddr) -> Result<bool, String> {
+        let lists = self.now(ip)?;
+        self.withdraw_by(ip, &lists)
+    }
+
+    /// The same with many; what went wrong, for people.
+    pub fn withdraw_all(&self, ips: &[IpAddr]) -> Vec<String> {
+        match Snapshot::read() {
+            Ok(snapshot) => ips.iter().filter_map(|ip| self.withdraw_by(*ip, &snapshot).err()).collect(),
+            Err(error) => vec![unreadable(error)],
+        }
+    }
+
+    fn withdraw_by(&self, ip: IpAddr, snapshot: &Snapshot) -> Result<bool, String> {
+        let ours: Vec<_> = snapshot.holders(ip).filter(|(address, _)| self.is_ours(address)).collect();
+        self.held.change().remove(&ip);
+        let mut was_here = false;
+        for (address, link) in ours {
+            was_here = true;
+            promote_secondaries(link, ip)?;
+            self.delete(address).map_err(|error| format!("{ip} cannot be taken off {}: {error}", link.name))?;
+        }
+        Ok(was_here)
+    }
+
+    fn delete(&self, address: &Address) -> io::Result<()> {
+        if let IpAddr::V6(ip) = address.ip
+            && !self.held.lock().iter().any(|(other, held)| shares_route(address, *other, held))
+        {
+            onlink::remove(&self.netlink, ip, address.prefix, address.index)?;
+        }
+        match request(&self.netlink, libc::RTM_DELADDR, 0, address.ip, address.prefix, address.index, |_| {}) {
+            Err(error) if matches!(error.raw_os_error(), Some(libc::EADDRNOTAVAIL | libc::ENODEV)) => Ok(()),
+            other => other,
+        }
+    }
+}
+
+/// The interface on which it belongs, if it belongs anywhere here.
+fn home(lists: &Snapshot, spec: &AddressSpec) -> Option<u32> {
+    lists.home(spec).ok().map(|(link, _)| link.index)
+}
+
+/// Whether a hearthd put it there.
+pub fn is_a_daemons(address: &Address) -> bool {
+    match address.made_by {
+        Some(number) => number == MADE_BY_US,
+        None => address.valid.is_some_and(|left| left <= LONGEST),
+    }
+}
+
+/// Whether another address that is held reaches its neighbours by the same route.
+fn shares_route(address: &Address, other: IpAddr, held: &HeldAddress) -> bool {
+    other != address.ip
+        && (held.index, held.prefix) == (address.index, address.prefix)
+        && super::link::contains(address, other)
+}
+
+fn set(netlink: &Netlink, ip: IpAddr, held: &HeldAddress, lifetime: Option<Duration>) -> io::Result<()> {
+    let seconds = lifetime.map_or(u32::MAX, |span| whole_seconds(span).as_secs().min(u64::from(u32::MAX - 1)) as u32);
+    // Preferred as long as valid: a deprecated address would not be chosen as a source while it is ours.
+    let cache: Vec<u8> = [seconds, seconds, 0, 0].iter().flat_map(|value| value.to_ne_bytes()).collect();
+    request(netlink, libc::RTM_NEWADDR, CREATE | REPLACE, ip, held.prefix, held.index, |message| {
+        message.attribute(libc::IFA_CACHEINFO, &cache);
+        if ip.is_ipv6() {
+            // R-TAKE-6 has asked the wire already; waiting for the kernel's own question costs a second.
+            let flags = libc::IFA_F_NODAD | libc::IFA_F_NOPREFIXROUTE;
+            message.attribute(libc::IFA_FLAGS, &flags.to_ne_bytes());
+        }
+        message.attribute(MADE_BY, &[MADE_BY_US]);
+        if let Some(broadcast) = held.broadcast {
+            message.attribute(libc::IFA_BROADCAST, &broadcast.octets());
+        }
+        if let Some(label) = &held.label {
+            message.text(libc::IFA_LABEL, label);
+        }
+    })
+}
+
+fn request(
+    netlink: &Netlink,
+    kind: u16,
+    flags: u16,
+    ip: IpAddr,
+    prefix: u8,
+    index: u32,
+    body: impl FnOnce(&mut Builder),
+) -> io::Result<()> {
+    let family = if ip.is_ipv4() { libc::AF_INET } else { libc::AF_INET6 };
+    let mut header = vec![family as u8, prefix, 0, 0];
+    header.extend_from_slice(&index.to_ne_bytes());
+    let sequence = netlink.sequence();
+    let mut builder = Builder::default();
+    builder.message(kind, REQUEST | ACK | flags, sequence, &header, |message| {
+        message.attribute(libc::IFA_LOCAL, &octets(ip));
+        message.attribute(libc::IFA_ADDRESS, &octets(ip));
+        body(message);
+    });
+    netlink.commit(builder.bytes(), sequence, sequence).map_err(|refusal| refusal.error)
+}
+
+fn outcome(result: Result<bool, String>) -> OpOutcome {
+    match result {
+        Ok(true) => OpOutcome::Ok,
+        Ok(false) => OpOutcome::NotRunning,
+        Err(message) => failed(message),
+    }
+}
+
+fn failed(message: String) -> OpOutcome {
+    OpOutcome::Failed { code: None, message }
+}
+
+fn unreadable(error: io::Error) -> String {
+    format!("the kernel's list of addresses cannot be read: {error}")
+}
+
+fn whole_seconds(span: Duration) -> Duration {
+    Duration::from_secs((span.as_secs() + u64::from(span.subsec_nanos() > 0)).max(1))
+}
+
+/// The right to start is judged at the last moment (R-LEASE-5).
+fn not_too_late(ip: IpAddr, not_after: Option<Timestamp>) -> Result<(), String> {
+    let Some(limit) = not_after else { return Ok(()) };
+    let now = clock_gettime(ClockId::CLOCK_BOOTTIME).map_err(|error| format!("the clock cannot be read: {error}"))?;
+    let now = Timestamp(now.tv_sec() as u64 * 1_000_000_000 + now.tv_nsec() as u64);
+    if now >= limit {
+        return Err(format!("the right to serve {ip} ended {} ms ago: nothing was done", now.since(limit).as_millis()));
+    }
+    Ok(())
+}
+
+/// Without it an expiring or removed first address takes the others of its network with it (R-LEASE-11).
+fn promote_secondaries(link: &Link, ip: IpAddr) -> Result<(), String> {
+    if ip.is_ipv6() {
+        return Ok(());
+    }
+    let path = format!("/proc/sys/net/ipv4/conf/{}/promote_secondaries", link.name);
+    match std::fs::read_to_string(&path) {
+        Ok(now) if now.trim() != "0" => Ok(()),
+        _ => std::fs::write(&path, "1").map_err(|error| {
+            format!(
+                "net.ipv4.conf.{}.promote_secondaries cannot be set to 1 ({error}): other addresses of {} would vanish \
+                 with {ip}",
+                link.name, link.name
+            )
+        }),
+    }
+}
+
+fn label(spec: &AddressSpec, link: &Link) -> Result<Option<String>, String> {
+    let Some(label) = spec.label.as_ref().filter(|_| spec.ip.is_ipv4()) else { return Ok(None) };
+    let label = format!("{}:{label}", link.name);
+    if label.len() >= LABEL {
+        return Err(format!("the label {label} is longer than the {} characters that the kernel takes", LABEL - 1));
+    }
+    Ok(Some(label))
+}
+
+/// As IPaddr2 does: the last address of the network, unless the configuration names one.
+fn broadcast(spec: &AddressSpec, prefix: u8) -> Option<Ipv4Addr> {
+    match (spec.ip, spec.broadcast) {
+        (IpAddr::V4(_), Some(IpAddr::V4(broadcast))) => Some(broadcast),
+        (IpAddr::V4(ip), _) if (1..=30).contains(&prefix) => {
+            Some(Ipv4Addr::from_bits(ip.to_bits() | (u32::MAX >> prefix)))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn spec(ip: &str, broadcast: Option<&str>) -> AddressSpec {
+        AddressSpec {
+            ip: ip.parse().unwrap(),
+            prefix: None,
+            interface: None,
+            label: None,
+            broadcast: broadcast.map(|ip| ip.parse().unwrap()),
+        }
+    }
+
+    #[test]
+    fn broadcast_is_derived_unless_given() {
+        let of = |spec: &AddressSpec, prefix| broadcast(spec, prefix).map(|ip| ip.to_string());
+        assert_eq!(of(&spec("10.1.2.50", None), 24).as_deref(), Some("10.1.2.255"));
+        assert_eq!(of(&spec("10.1.2.50", Some("10.1.2.240")), 24).as_deref(), Some("10.1.2.240"));
+        assert_eq!(of(&spec("10.1.2.50", None), 32), None);
+        assert_eq!(of(&spec("fd00::50", None), 64), None);
+    }
+
+    #[test]
+    fn lifetimes_are_whole_seconds_and_at_least_one() {
+        assert_eq!(whole_seconds(Duration::from_millis(10)).as_secs(), 1);
+        assert_eq!(whole_seconds(Duration::from_secs(2)).as_secs(), 2);
+        assert_eq!(whole_seconds(Duration::from_millis(2001)).as_secs(), 3);
+    }
+}

@@ -1,0 +1,39 @@
+//! Addresses: netlink, the gate in the kernel, announcements, questions on the wire, ICMP.
+//!
+//! Everything here speaks to the kernel through sockets of its own; no program is started and no file is written except
+//! the interface settings that R-LEASE-11 and R-LEASE-13 need (`promote_secondaries`, `arp_ignore`). Calls are short
+//! system calls and may be made from any thread; only [`watch`] needs a tokio runtime and only [`ask`] has a thread.
+#![deny(unsafe_code)]
+
+pub mod address;
+pub mod announce;
+pub mod ask;
+pub mod carrier;
+pub mod gate;
+pub mod held;
+pub mod icmp;
+pub mod link;
+pub mod mirror;
+pub mod netlink;
+pub mod watch;
+
+mod onlink;
+mod packet;
+mod relay;
+mod rules;
+mod sys;
+
+pub use address::AddressAgent;
+pub use announce::{Announcer, BURST};
+pub use ask::{AskEvent, Asker, ECHO, Question};
+pub use carrier::Carrier;
+pub use gate::{Gate, GateError, GateReport, Ticked, Ticker};
+pub use held::Held;
+pub use icmp::Pinger;
+pub use link::{Address, Link, Snapshot};
+pub use mirror::Mirror;
+pub(crate) use netlink::Netlink as Socket;
+pub use packet::checksum;
+pub use relay::Relay;
+pub use rules::{Cut, octets};
+pub use watch::{Loss, NetEvent, Watch};
