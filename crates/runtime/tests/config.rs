@@ -1,7 +1,9 @@
-//! Folders of tests/config: what is good is read as it stands in `expected.txt`, what is bad is refused in those words.
+//! The cases of tests/config: files in `good` must be accepted and files in `bad` refused, with the expected output.
 //!
-//! Each folder holds the files (or not, where one is missing), `environment` with what the machine answers, and
-//! `expected.txt`. `UPDATE_GOLDEN=1` writes that anew; read the difference before you commit it.
+//! A case is one text file with sections. `=== NAME` starts the content of a configuration file, or of `environment`,
+//! which describes the node. A section that a case lacks comes from `defaults.txt`. `=== NAME missing` removes the file,
+//! and after `=== NAME escaped`, `\xNN` stands for a byte. The last section, `=== expected`, is the output.
+//! `UPDATE_GOLDEN=1` rewrites that section; read the difference before you commit it.
 
 use hearth_config::{Config, Environment, InterfaceFacts, Level, Parsed, Sources};
 use hearth_runtime::files;
@@ -131,20 +133,61 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
-fn folders(kind: &str) -> Vec<PathBuf> {
-    let folder = root().join("tests/config").join(kind);
-    let mut folders: Vec<PathBuf> = std::fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path()).collect();
-    folders.sort();
-    assert!(folders.len() > 10, "{} is all but empty", folder.display());
-    folders
+const EXPECTED: &str = "=== expected\n";
+
+struct Case {
+    path: PathBuf,
+    input: String,
+    expected: String,
 }
 
-/// What is said about a folder, and whether it may be started.
-fn said(folder: &Path) -> (String, Parsed) {
-    let machine = Machine::read(&std::fs::read_to_string(folder.join("environment")).unwrap());
-    let read = files::read(folder).unwrap();
+fn cases(kind: &str) -> Vec<Case> {
+    let directory = root().join("tests/config").join(kind);
+    let mut paths: Vec<PathBuf> = std::fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path()).collect();
+    paths.sort();
+    assert!(paths.len() > 10, "{} is almost empty", directory.display());
+    let read = |path: PathBuf| {
+        let text = std::fs::read_to_string(&path).unwrap();
+        let (input, expected) = text.split_once(EXPECTED).unwrap_or((&text, ""));
+        Case { path, input: input.into(), expected: expected.into() }
+    };
+    paths.into_iter().map(read).collect()
+}
+
+/// Writes each section to a file in `directory`, replacing an earlier section of the same name.
+fn write_sections(directory: &Path, text: &str) {
+    let text = format!("\n{text}").replace("\n=== ", "\n\0");
+    for section in text.split('\0').skip(1) {
+        let (header, content) = section.split_once('\n').unwrap();
+        match header.split_once(' ') {
+            None => std::fs::write(directory.join(header), content),
+            Some((name, "escaped")) => std::fs::write(directory.join(name), unescape(content)),
+            Some((name, "missing")) => std::fs::remove_file(directory.join(name)),
+            Some(_) => panic!("unknown section header `{header}`"),
+        }
+        .unwrap();
+    }
+}
+
+fn unescape(text: &str) -> Vec<u8> {
+    let mut parts = text.split("\\x");
+    let mut bytes = Vec::from(parts.next().unwrap());
+    for part in parts {
+        bytes.push(u8::from_str_radix(&part[..2], 16).unwrap());
+        bytes.extend(part[2..].bytes());
+    }
+    bytes
+}
+
+/// Returns the output for a case, and the parser's result.
+fn check(case: &Case) -> (String, Parsed) {
+    let directory = tempfile::tempdir().unwrap();
+    write_sections(directory.path(), &std::fs::read_to_string(root().join("tests/config/defaults.txt")).unwrap());
+    write_sections(directory.path(), &case.input);
+    let machine = Machine::read(&std::fs::read_to_string(directory.path().join("environment")).unwrap());
+    let read = files::read(directory.path()).unwrap();
     let mode = read.authkeys.as_ref().map(|_| machine.mode);
-    // The real folder and the mode in the work tree differ from machine to machine.
+    // The temporary directory and the umask differ between machines.
     let sources =
         Sources { directory: "/etc/ha.d".into(), authkeys_mode: mode, nodeinfo: machine.nodeinfo.clone(), ..read };
     let parsed = hearth_config::parse(&sources, &machine);
@@ -245,51 +288,47 @@ fn value(text: &mut String, config: &Config) {
     writeln!(text, "keys {}; signs with {}", methods.join(", "), config.keys.signing).unwrap();
 }
 
-fn compare(folder: &Path, text: &str, wrong: &mut Vec<String>) {
-    let path = folder.join("expected.txt");
+fn compare(case: &Case, text: &str, wrong: &mut Vec<String>) {
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        std::fs::write(&path, text).unwrap();
-        return;
-    }
-    let expected = std::fs::read_to_string(&path).unwrap_or_default();
-    if expected != text {
-        wrong.push(format!("== {}\n-- expected\n{expected}\n-- is\n{text}", folder.display()));
+        std::fs::write(&case.path, format!("{}{EXPECTED}{text}", case.input)).unwrap();
+    } else if case.expected != text {
+        wrong.push(format!("== {}\n-- expected\n{}\n-- is\n{text}", case.path.display(), case.expected));
     }
 }
 
 #[test]
-fn bad_folders_are_refused_in_these_words() {
+fn bad_cases_are_refused_in_these_words() {
     let mut wrong = Vec::new();
-    for folder in folders("bad") {
-        let (text, parsed) = said(&folder);
-        assert!(parsed.config.is_none(), "{} is accepted:\n{text}", folder.display());
+    for case in cases("bad") {
+        let (text, parsed) = check(&case);
+        assert!(parsed.config.is_none(), "{} is accepted:\n{text}", case.path.display());
         for complaint in parsed.complaints.iter().filter(|complaint| complaint.level == Level::Error) {
             if complaint.help.is_none() {
-                wrong.push(format!("{}: `{}` names no way out", folder.display(), complaint.code));
+                wrong.push(format!("{}: `{}` names no way out", case.path.display(), complaint.code));
             }
         }
-        compare(&folder, &text, &mut wrong);
+        compare(&case, &text, &mut wrong);
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]
-fn good_folders_are_read_as_this() {
+fn good_cases_are_read_as_this() {
     let mut wrong = Vec::new();
-    for folder in folders("good") {
-        let (text, parsed) = said(&folder);
-        assert!(parsed.config.is_some(), "{} is refused:\n{text}", folder.display());
-        compare(&folder, &text, &mut wrong);
+    for case in cases("good") {
+        let (text, parsed) = check(&case);
+        assert!(parsed.config.is_some(), "{} is refused:\n{text}", case.path.display());
+        compare(&case, &text, &mut wrong);
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// Every key in these folders contains that word; complaints go to terminals and logs.
+/// Every key in these cases contains that word; complaints go to terminals and logs.
 #[test]
 fn no_key_is_ever_shown() {
-    for folder in folders("bad").into_iter().chain(folders("good")) {
-        let (text, _) = said(&folder);
-        assert!(!text.contains("geheim"), "{}:\n{text}", folder.display());
+    for case in cases("bad").into_iter().chain(cases("good")) {
+        let (text, _) = check(&case);
+        assert!(!text.contains("geheim"), "{}:\n{text}", case.path.display());
     }
 }
 
