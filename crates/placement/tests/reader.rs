@@ -134,6 +134,12 @@ fn patterns_mean_what_they_do_elsewhere() {
         ("b.1$", "web-1"),
         ("x?db", "db"),
         ("^[^w]", "db my-web"),
+        ("^[[:alpha:]]{2}$", "db"),
+        (r"\<web$", "my-web"),
+        (r"^\w+$", "db"),
+        (r"^\d", "db"),
+        (r"^[\d]", "db"),
+        ("[]&&-]2", "web-2"),
     ] {
         let names = ["web-1", "web-2", "my-web", "db"];
         let mut text: String = names.iter().map(|name| format!("primitive {name} Dummy\n")).collect();
@@ -145,6 +151,14 @@ fn patterns_mean_what_they_do_elsewhere() {
         found.sort_unstable();
         wanted.sort_unstable();
         assert_eq!(found, wanted, "{pattern}");
+    }
+}
+
+#[test]
+fn invalid_and_oversized_patterns_are_refused() {
+    for pattern in ["(web", "[web", "*web", r"(a)\1", "[[.a.]]", "((a{999}){999}){999}"] {
+        let (_, complaints) = read(&format!("primitive web Dummy\nlocation l /{pattern}/ 100: n1\n"));
+        assert!(format!("{complaints:?}").contains("bad-pattern"), "{pattern}: {complaints:?}");
     }
 }
 

@@ -210,12 +210,12 @@ impl<'a> Draft<'a> {
         for mut written in core::mem::take(&mut self.constraints) {
             if let (Some(pattern), Constraint::Location(location)) = (&written.pattern, &mut written.constraint) {
                 match Pattern::new(&pattern.text) {
-                    Some(fits) => {
+                    Some(mut fits) => {
                         let units = self.model.units.iter().map(Unit::id).filter(|id| fits.matches(&id.text));
                         location.of = units.map(|id| Name { text: id.text.clone(), at: pattern.at.clone() }).collect();
                     }
                     None => {
-                        let help = "letters, . * + ? [a-z] ( | ) ^ and $ are known";
+                        let help = "write a POSIX extended regular expression of at most 1000 characters, without back-references";
                         self.report.error("bad-pattern", &pattern.at, "this pattern cannot be read", help);
                     }
                 }
