@@ -33,7 +33,7 @@ pub const DEADTIME: u64 = ms(500);
 pub const LEASE: u64 = ms(400);
 /// "None" for a client that asks every 2 ms.
 pub const NONE: u64 = ms(10);
-/// So long behind the last question a pair beats by its pulse (R-MEM-11).
+/// Time after the last request at which the `heartbeat` thread has taken over the loop of an idle node.
 pub const RESTS_AFTER: u64 = ms(1300);
 /// How long a test waits for something that has no bound of its own.
 pub const PATIENCE: Duration = Duration::from_secs(10);

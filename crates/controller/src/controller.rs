@@ -2,7 +2,6 @@
 
 use crate::agreement::message::PeerMessage;
 use crate::dc::plans::Plans;
-use crate::lease::pulse::Pulse;
 use crate::node::Node;
 use crate::start::{Start, StartError, TimerKind, begin};
 use crate::view::View;
@@ -48,13 +47,6 @@ impl Controller {
     pub fn is_slight(&self, now: Timestamp, input: &Input) -> bool {
         let node = &self.node;
         node.idle.lasts(now) && node.cluster.is_slight(now, input, node.due.1)
-    }
-
-    /// What may beat and hear in place of this node from now on; none: the conditions of R-MEM-11 do not hold.
-    pub fn pulse(&self, now: Timestamp) -> Option<Pulse> {
-        let Node { idle, lease, cluster, resources, agreement, fx, .. } = &*self.node;
-        let said = idle.said.as_ref().filter(|_| idle.lasts(now) && !fx.beat_now && now < self.node.due.0)?;
-        lease.pulse(cluster, resources, said, (idle.undisturbed_until, agreement.next_ledger_at))
     }
 
     /// Why these files, good in themselves, would harm what runs if [`Input::Reconfigured`] came with them now: one line

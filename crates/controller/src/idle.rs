@@ -11,7 +11,6 @@ use crate::{Input, TimerKind};
 use hearth_cib::{MemberState, Record, VOTERS_MAX};
 use hearth_types::{NodeName, Timestamp};
 use hearth_wire::{Heartbeat, Message};
-use std::sync::Arc;
 
 /// So many groups, of so many resources in all, are planned within a few tenths of a millisecond.
 const FEW_GROUPS: usize = 8;
@@ -26,10 +25,6 @@ pub(crate) struct Idle {
     pub found: bool,
     /// Before that, time alone brings nothing but beats and ticks of the gate.
     pub until: Timestamp,
-    /// As `until`, but without the deadlines for silent peers, which a pulse watches itself, and with those of the executor.
-    pub undisturbed_until: Timestamp,
-    /// The newest heartbeat and its wire version, unless everything was judged since.
-    pub said: Option<(u8, Arc<Heartbeat>)>,
 }
 
 impl Idle {

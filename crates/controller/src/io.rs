@@ -241,8 +241,8 @@ pub enum Input {
         /// The sequence number of that.
         sequence: u64,
     },
-    /// What a [`crate::Pulse`] has done in place of this node (R-MEM-11). Nothing follows from it before the next input.
-    Pulsed(crate::lease::pulse::Pulsed),
+    /// A batch of idle heartbeats. Found only in recordings of an older release; causes no output.
+    Pulsed(crate::Pulsed),
 }
 
 /// Carrier of an interface.

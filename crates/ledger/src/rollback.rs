@@ -95,11 +95,6 @@ impl Ledger {
         self.flush();
     }
 
-    /// Whether [`Ledger::note_marks`] has anything to do.
-    pub fn has_marks_to_note(&self) -> bool {
-        self.marks.unwritten
-    }
-
     /// Lets what was seen of others be written with the next lines.
     pub fn note_marks(&mut self) {
         if self.stopped || !std::mem::take(&mut self.marks.unwritten) {

@@ -30,11 +30,6 @@ pub struct PeerLink {
 }
 
 impl PeerLink {
-    /// The highest sequence number that came on it.
-    pub fn newest(&self) -> u64 {
-        self.newest
-    }
-
     pub(crate) fn new() -> PeerLink {
         PeerLink {
             window: SequenceWindow::new(),

@@ -5,12 +5,10 @@
 
 mod hearing;
 mod obey;
-mod pulsing;
 
 use crate::clock;
 use crate::control::hidden;
 use crate::gatekeeper::Gatekeeper;
-use crate::media::Media;
 use crate::messages::{Mailbox, News, Persist, Reloaded, ToMain};
 use crate::peers::PeerAddresses;
 use crate::recorder::Recorder;
@@ -21,7 +19,7 @@ use crate::signers::Signers;
 use crate::threads::Priority;
 use crate::voice::{SharedVoice, Voice};
 use crate::volatile::LeaseFile;
-use crate::waiting::{Ready, Waiting};
+use crate::waiting::Waiting;
 use crate::watchdog::WatchdogThread;
 use hearth_controller::{Controller, Input, Next, Output, PersistBarrier};
 use hearth_types::Timestamp;
@@ -67,8 +65,6 @@ pub(crate) struct Loop {
     refused: RefusedCount,
     signers: Signers,
     rhythm: Rhythm,
-    /// No pulse begins before.
-    next_pulse_at: Timestamp,
     inputs: VecDeque<Input>,
     out: Vec<Output>,
     pace: Pace,
@@ -99,7 +95,6 @@ impl Loop {
             refused: RefusedCount::default(),
             signers: Signers::default(),
             rhythm: Rhythm::default(),
-            next_pulse_at: Timestamp::ZERO,
             inputs: VecDeque::new(),
             out: Vec::new(),
             pace: Pace::Deciding,
@@ -137,9 +132,7 @@ impl Loop {
             if self.stirred_at.is_none_or(is_calm) {
                 break;
             }
-            if !self.pulse()? {
-                self.wait()?;
-            }
+            self.wait()?;
             self.turn();
         }
         Ok(())
@@ -312,40 +305,23 @@ impl Loop {
     }
 
     fn wait(&mut self) -> std::io::Result<()> {
-        let shared = self.core.voice.clone();
-        let voice = shared.take();
-        let own = self.core.controller.next_deadline().map(|(due, _)| due);
-        let due = [own, self.others_due(&voice.media), self.core.recorder.as_ref().and_then(Recorder::next_deadline)];
+        let voice = self.core.voice.take();
+        let due = [
+            self.core.controller.next_deadline().map(|(due, _)| due),
+            voice.media.next_deadline(),
+            self.refused.next_deadline(),
+            self.core.recorder.as_ref().and_then(Recorder::next_deadline),
+        ];
         let only_looks = self.more || !voice.changes.is_empty();
-        self.follow(&voice.media)?;
-        self.waiting.wake_for_beats(&voice.media, true)?;
+        self.waiting.follow((self.core.mailbox.as_fd(), self.core.gate.as_fd()), &voice.media)?;
         drop(voice);
         let ready = self.waiting.wait(due.into_iter().flatten().min(), only_looks)?;
-        self.note_ready(ready, &mut shared.take().media);
-        Ok(())
-    }
-
-    /// When the media or the count of refused packets want a turn.
-    fn others_due(&self, media: &Media) -> Option<Timestamp> {
-        match (media.next_deadline(), self.refused.next_deadline()) {
-            (Some(one), Some(other)) => Some(one.min(other)),
-            (one, other) => one.or(other),
-        }
-    }
-
-    fn follow(&mut self, media: &Media) -> std::io::Result<()> {
-        self.waiting.follow((self.core.mailbox.as_fd(), self.core.gate.as_fd()), media)
-    }
-
-    fn note_ready(&mut self, ready: Ready, media: &mut Media) {
-        media.set_readable(ready.ports);
-        if ready.beats {
-            media.expect_beats();
-        }
+        self.core.voice.take().media.set_readable(ready.ports);
         // News that were left for this turn may have no wake of their own any more.
         self.has_news = ready.news || self.more;
         if ready.gate {
             self.core.gate.set_touched();
         }
+        Ok(())
     }
 }

@@ -24,8 +24,7 @@ use std::time::{Duration, Instant};
 const BATCH: usize = 256;
 /// Batches under way: with the outputs about 4 MB, which a disk that hangs costs.
 const QUEUE: usize = 16;
-/// Span after which a batch is handed over at the next opportunity, and at the latest: a killed daemon loses no more,
-/// but for the last seconds of a rest.
+/// Span after which a batch is handed over at the next opportunity, and at the latest: a killed daemon loses no more.
 const OLD: Duration = Duration::from_millis(500);
 const TOO_OLD: Duration = Duration::from_millis(900);
 /// A node is copied for a checkpoint at most so often: in a hundredth of the time, as far as it was measured.
@@ -52,7 +51,6 @@ enum Note {
 /// The core loop's end.
 pub(crate) struct Recorder {
     batch: Vec<Told>,
-    handed_at: Timestamp,
     lost: u64,
     to: SyncSender<Note>,
     /// Notes that the other end has not taken yet.
@@ -99,8 +97,8 @@ impl Recorder {
             // Nobody waits where the daemon ends otherwise.
             let _ = done.send(());
         })?;
-        let (pause_until, handed_at) = (Timestamp::ZERO, Timestamp::ZERO);
-        Ok(Recorder { batch: Vec::new(), handed_at, lost: 0, to, under_way, next_part, pause_until, ended, seals })
+        let pause_until = Timestamp::ZERO;
+        Ok(Recorder { batch: Vec::new(), lost: 0, to, under_way, next_part, pause_until, ended, seals })
     }
 
     /// To be called before the controller is given an input.
@@ -169,13 +167,6 @@ impl Recorder {
         }
     }
 
-    /// A pulse begins, during which nobody calls [`Recorder::look`]: hands over everything, unless that was done a moment ago.
-    pub(crate) fn rests(&mut self, now: Timestamp) {
-        if !self.batch.is_empty() && now.since(self.handed_at) >= OLD {
-            self.hand_over();
-        }
-    }
-
     /// When [`Recorder::look`] is wanted at the latest.
     pub(crate) fn next_deadline(&self) -> Option<Timestamp> {
         self.batch.first().map(|first| first.at + TOO_OLD)
@@ -206,7 +197,6 @@ impl Recorder {
     }
 
     fn hand_over(&mut self) {
-        self.handed_at = self.batch.last().map_or(self.handed_at, |last| last.at);
         if self.lost > 0 && self.is_sent(Note::Lost(self.lost)) {
             self.lost = 0;
         }

@@ -59,7 +59,7 @@ impl Rhythm {
 }
 
 /// Whether a heartbeat that came `at` that time came neither with our last one nor with our next.
-pub(crate) fn is_apart(keepalive: Duration, next_beat_at: Timestamp, at: Timestamp) -> bool {
+fn is_apart(keepalive: Duration, next_beat_at: Timestamp, at: Timestamp) -> bool {
     let ahead = next_beat_at.since(at);
     ahead > TOGETHER && ahead + TOGETHER < keepalive
 }

@@ -13,8 +13,6 @@ impl Signers {
     /// A heartbeat of a peer was found good under this key. Bounded: what is authenticated names nodes of the cluster.
     pub(crate) fn heard(&mut self, now: Timestamp, peer: &NodeName, key: u8) {
         match self.0.get_mut(peer) {
-            // The end of a pulse tells of what came before the packet that ends it.
-            Some(last) if now < last.1 => {}
             Some(last) => *last = (key, now),
             None => drop(self.0.insert(peer.clone(), (key, now))),
         }
@@ -65,7 +63,6 @@ mod tests {
         let without = keys_gone(&both, &keys(&[(2, "new")]));
         assert!(signers.objections(now + DEADTIME, DEADTIME, &without).is_empty(), "the dead keep nobody");
         signers.heard(now, &"b".into(), 2);
-        signers.heard(now.before(DEADTIME / 2), &"b".into(), 1);
         assert!(signers.objections(now, DEADTIME, &without).is_empty(), "it has rolled its key");
     }
 }

@@ -4,7 +4,6 @@
 use nix::unistd::Pid;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
-use std::sync::atomic::AtomicU8;
 
 /// The calling thread.
 pub(crate) const HERE: Pid = Pid::from_raw(0);
@@ -48,19 +47,6 @@ pub(crate) fn lock_memory() -> io::Result<()> {
 pub(crate) fn let_go(pages: std::ops::Range<usize>) {
     // SAFETY: what is read there afterwards is what was read there before. A range that is none changes nothing.
     unsafe { libc::madvise(pages.start as *mut libc::c_void, pages.len(), libc::MADV_DONTNEED) };
-}
-
-/// The first bytes of a file as memory, for as long as this process runs: what is stored there is in the file. The file must
-/// have them. Whoever cuts it shorter ends this process with the next store (SIGBUS), and so does a disk that fails.
-pub(crate) fn shared<const LENGTH: usize>(file: &std::fs::File) -> io::Result<&'static [AtomicU8; LENGTH]> {
-    let (access, descriptor) = (libc::PROT_READ | libc::PROT_WRITE, file.as_raw_fd());
-    // SAFETY: a new mapping, at a place of the kernel's choice; the descriptor is open through the call.
-    let place = unsafe { libc::mmap(std::ptr::null_mut(), LENGTH, access, libc::MAP_SHARED, descriptor, 0) };
-    if place == libc::MAP_FAILED {
-        return Err(io::Error::last_os_error());
-    }
-    // SAFETY: it is never unmapped, every byte is a value, and atomics may be changed by others.
-    Ok(unsafe { &*place.cast() })
 }
 
 /// Takes a terminal for this process alone (TIOCEXCL).
@@ -113,14 +99,6 @@ impl Epoll {
         // SAFETY: the kernel reads the structure, which lives through the call; both descriptors are open.
         let result =
             unsafe { libc::epoll_ctl(self.0.as_raw_fd(), libc::EPOLL_CTL_ADD, source.as_raw_fd(), &mut event) };
-        if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
-    }
-
-    /// That one counts no more.
-    pub(crate) fn remove(&self, source: BorrowedFd<'_>) -> io::Result<()> {
-        let (request, nothing) = (libc::EPOLL_CTL_DEL, std::ptr::null_mut());
-        // SAFETY: this request takes no structure; both descriptors are open.
-        let result = unsafe { libc::epoll_ctl(self.0.as_raw_fd(), request, source.as_raw_fd(), nothing) };
         if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
     }
 

@@ -19,7 +19,7 @@ pub(crate) struct Voice {
     pub(crate) changes: Vec<Change>,
 }
 
-/// One [`Voice`] for several threads. Nobody holds it while it decides or waits, except during a pulse.
+/// One [`Voice`] for several threads. Nobody holds it while it decides or waits.
 #[derive(Clone)]
 pub(crate) struct SharedVoice(Arc<Mutex<Voice>>);
 

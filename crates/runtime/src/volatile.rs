@@ -1,12 +1,10 @@
 //! The note and the lease in /run, for the next daemon of the same boot (R-TAKE-4).
 
 use hearth_types::Timestamp;
-use nix::sys::statfs::{TMPFS_MAGIC, fstatfs};
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU8, Ordering};
 
 /// Boot id (36), end (16 hexadecimal digits), the same again inverted, so that half a write is seen.
 const RECORD: usize = 36 + 16 + 16;
@@ -16,9 +14,6 @@ const RECORD: usize = 36 + 16 + 16;
 pub(crate) struct LeaseFile {
     file: File,
     boot: String,
-    /// The file itself, once it is written and if it lies in memory (tmpfs): a system call would be a twentieth of a beat.
-    mapped: Option<&'static [AtomicU8; RECORD]>,
-    may_map: bool,
 }
 
 /// What runs here. With hundreds of resources a write takes milliseconds.
@@ -54,8 +49,7 @@ impl Volatile {
         let file = OpenOptions::new().create(true).truncate(false).read(true).write(true).open(path)?;
         let mut record = [0; RECORD];
         let until = file.read_exact_at(&mut record, 0).ok().and_then(|()| parse(&record, &boot));
-        let may_map = fstatfs(&file).is_ok_and(|it| it.filesystem_type() == TMPFS_MAGIC);
-        Ok(Volatile { lease: LeaseFile { file, boot, mapped: None, may_map }, note, left: (text, until) })
+        Ok(Volatile { lease: LeaseFile { file, boot }, note, left: (text, until) })
     }
 }
 
@@ -78,24 +72,9 @@ impl LeaseFile {
     ///
     /// # Errors
     /// Those of the file system.
-    pub(crate) fn write(&mut self, until: Timestamp) -> io::Result<()> {
-        // `format!` would take longer than the write.
-        let mut record = [b' '; RECORD];
-        let (boot, digits) = record.split_at_mut(36);
-        boot.iter_mut().zip(self.boot.bytes()).for_each(|(place, letter)| *place = letter);
-        let both = u128::from(until.0) << 64 | u128::from(!until.0);
-        for (place, digit) in digits.iter_mut().rev().enumerate() {
-            *digit = b"0123456789abcdef"[(both >> (4 * place)) as usize & 15];
-        }
-        if let Some(mapped) = self.mapped {
-            mapped.iter().zip(record).for_each(|(place, letter)| place.store(letter, Ordering::Relaxed));
-            return Ok(());
-        }
-        self.file.write_all_at(&record, 0)?;
-        if std::mem::take(&mut self.may_map) {
-            self.mapped = crate::sys::shared(&self.file).ok();
-        }
-        Ok(())
+    pub(crate) fn write(&self, until: Timestamp) -> io::Result<()> {
+        let record = format!("{:<36.36}{:016x}{:016x}", self.boot, until.0, !until.0);
+        self.file.write_all_at(record.as_bytes(), 0)
     }
 }
 
@@ -114,7 +93,7 @@ mod tests {
     fn r_take_4_the_next_daemon_of_the_same_boot_finds_note_and_lease() {
         let folder = tempfile::tempdir().unwrap();
         let open = || Volatile::open(folder.path()).unwrap();
-        let mut first = open();
+        let first = open();
         assert_eq!(first.left, (None, None));
         first.note.write("{}\nx").unwrap();
         first.lease.write(Timestamp(77)).unwrap();
@@ -122,16 +101,5 @@ mod tests {
         std::fs::write(folder.path().join("lease"), "x".repeat(RECORD)).unwrap();
         std::fs::write(folder.path().join("note"), "other-boot\n{}").unwrap();
         assert_eq!(open().left, (None, None));
-    }
-
-    #[test]
-    fn a_lease_in_memory_is_found_as_it_was_written_last() {
-        let folder = tempfile::tempdir_in("/dev/shm").unwrap();
-        let mut lease = Volatile::open(folder.path()).unwrap().lease;
-        for until in [77, 78, u64::MAX - 1].map(Timestamp) {
-            lease.write(until).unwrap();
-            assert_eq!(Volatile::open(folder.path()).unwrap().left.1, Some(until));
-        }
-        assert!(lease.mapped.is_some());
     }
 }

@@ -6,8 +6,6 @@ use crate::clock;
 use crate::media::Media;
 use crate::sys::Epoll;
 use hearth_types::Timestamp;
-use nix::errno::Errno;
-use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::time::TimeSpec;
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 use std::io;
@@ -17,9 +15,8 @@ use std::time::Duration;
 const TIMER: u64 = 0;
 const NEWS: u64 = 1;
 const GATE: u64 = 2;
-const BEATS: u64 = 3;
 /// The first port of the media, and so on.
-const MEDIA: u64 = 4;
+const MEDIA: u64 = 3;
 
 /// Timer and sources.
 pub(crate) struct Waiting {
@@ -28,8 +25,6 @@ pub(crate) struct Waiting {
     sources: Epoll,
     /// What the kernel was told of: the gate, and each opening of a port.
     told: Option<(Option<RawFd>, Vec<u64>)>,
-    /// Whether [`Media::beat_sockets`] are among the sources.
-    wakes_for_beats: bool,
 }
 
 /// What has something to say.
@@ -37,8 +32,6 @@ pub(crate) struct Waiting {
 pub(crate) struct Ready {
     pub(crate) news: bool,
     pub(crate) gate: bool,
-    /// One of [`Media::beat_sockets`], or nobody has waited for them.
-    pub(crate) beats: bool,
     /// Which of [`Media::sockets`], a bit each.
     pub(crate) ports: u64,
 }
@@ -46,7 +39,7 @@ pub(crate) struct Ready {
 impl Waiting {
     pub(crate) fn new() -> io::Result<Waiting> {
         let timer = TimerFd::new(ClockId::CLOCK_BOOTTIME, TimerFlags::TFD_NONBLOCK | TimerFlags::TFD_CLOEXEC)?;
-        Ok(Waiting { timer, armed: None, sources: Epoll::new()?, told: None, wakes_for_beats: false })
+        Ok(Waiting { timer, armed: None, sources: Epoll::new()?, told: None })
     }
 
     /// These are the sources from now on.
@@ -65,44 +58,18 @@ impl Waiting {
         Ok(())
     }
 
-    /// Whether the heartbeats of the peer's pulse end a wait. The media are those that are followed.
-    pub(crate) fn wake_for_beats(&mut self, media: &Media, wakes: bool) -> io::Result<()> {
-        if std::mem::replace(&mut self.wakes_for_beats, wakes) == wakes {
-            return Ok(());
-        }
-        let change = |socket| if wakes { self.sources.add(socket, BEATS) } else { self.sources.remove(socket) };
-        media.beat_sockets().try_for_each(change)
-    }
-
     /// Waits until `due` at the latest, or only looks.
     pub(crate) fn wait(&mut self, due: Option<Timestamp>, only_looks: bool) -> io::Result<Ready> {
         self.arm(due)?;
-        let mut ready = Ready { beats: !self.wakes_for_beats, ..Ready::default() };
+        let mut ready = Ready::default();
         // Errors count as well: whoever reads learns of them.
         self.sources.wait(only_looks, |source| match source {
             TIMER => {}
             NEWS => ready.news = true,
             GATE => ready.gate = true,
-            BEATS => ready.beats = true,
             port => ready.ports |= 1 << (port - MEDIA),
         })?;
         Ok(ready)
-    }
-
-    /// Waits until `due` at the latest, and not for packets.
-    pub(crate) fn wait_deaf(
-        &mut self,
-        due: Timestamp,
-        (news, gate): (BorrowedFd<'_>, Option<BorrowedFd<'_>>),
-    ) -> io::Result<Ready> {
-        self.arm(Some(due))?;
-        let mut sources = [self.timer.as_fd(), news, gate.unwrap_or(news)].map(|it| PollFd::new(it, PollFlags::POLLIN));
-        match poll(&mut sources, PollTimeout::NONE) {
-            Ok(_) | Err(Errno::EINTR) => {}
-            Err(error) => return Err(error.into()),
-        }
-        let [_, news, other] = sources.map(|source| source.any().unwrap_or(true));
-        Ok(Ready { news, gate: other && gate.is_some(), beats: true, ports: 0 })
     }
 
     /// Begins anew: a socket that was closed may have left its number to another one.
@@ -118,7 +85,6 @@ impl Waiting {
         }
         let openings = media.sockets().map(|(opening, _)| opening).collect();
         (self.sources, self.told) = (sources, Some((gate.map(|gate| gate.as_raw_fd()), openings)));
-        self.wakes_for_beats = false;
         Ok(())
     }
 

@@ -30,9 +30,6 @@ pub fn draw(seed: u64, nodes: Option<usize>) -> Run {
     };
     layout.stonith = Rng::new(seed, "stonith").chance(share);
     layout.fence_agents = Rng::new(seed, "fence agents").chance(500);
-    // One in four goes without, as a pair with ping nodes does.
-    layout.pulses = Rng::new(seed, "pulses").chance(750);
-    layout.sorts_beats = Rng::new(seed, "sorted beats").chance(500);
     rare::claimed_disk(&mut Rng::new(seed, "claims"), &mut layout);
     // A reset by the watchdog and one by the power switch may meet.
     if layout.stonith && Rng::new(seed, "watchdogs").chance(400) {

@@ -42,7 +42,6 @@ impl World {
 
     /// A daemon reads its files; one that has objections goes on by those of before.
     pub fn read_files(&mut self, node: usize) -> Vec<String> {
-        self.end_pulse(node);
         let machine = &self.site.machines[node];
         let config = machine.config.clone();
         let now = machine.clock.local(self.site.now);
@@ -69,7 +68,6 @@ impl World {
         change: &hearth_config::ListChange,
         commit: bool,
     ) {
-        self.end_pulse(node);
         let machine = &self.site.machines[node];
         let Some(controller) = machine.controller.as_ref().filter(|_| machine.run == run) else { return };
         if !machine.stands() {

@@ -101,10 +101,6 @@ pub struct Layout {
     pub drift: bool,
     /// Whether drivers look after resources by themselves, so that no monitor has to be ordered.
     pub watches: bool,
-    /// Whether a pulse stands in for a controller that rests, as in the daemon.
-    pub pulses: bool,
-    /// Whether it can sleep through the peer's beats, as with `ucast`.
-    pub sorts_beats: bool,
     /// The machine that votes and runs nothing.
     pub witness: Option<usize>,
     /// A watchdog resets a machine whose daemon has armed it and not petted it for this long; none: no machine has one.
@@ -161,8 +157,6 @@ impl Layout {
             sealed: false,
             drift: false,
             watches: false,
-            pulses: false,
-            sorts_beats: true,
             fence_agents: false,
             starts_alone: false,
             witness: None,

@@ -10,7 +10,7 @@ use crate::rng::Rng;
 use crate::shared::Slot;
 use hearth_config::Config;
 use hearth_control::{Reply, Status};
-use hearth_controller::{Controller, Event, Input, PersistBarrier, Pulse};
+use hearth_controller::{Controller, Event, Input, PersistBarrier};
 use hearth_types::{EpochName, LinkId, NodeName, ResourceId, Timestamp};
 use hearth_wire::KeyRing;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -56,10 +56,6 @@ pub struct Machine {
     pub first_epoch: Option<EpochName>,
     /// The daemon, while it runs.
     pub controller: Option<Controller>,
-    /// What stands in for it at rest.
-    pub pulse: Option<Pulse>,
-    /// Packets for which that has not woken.
-    pub unread: Vec<Input>,
     /// Its clock.
     pub clock: Clock,
     /// How often a daemon was started here.
@@ -187,8 +183,6 @@ impl Machine {
             first_epoch: None,
             told_epoch: 0,
             controller: None,
-            pulse: None,
-            unread: Vec::new(),
             clock,
             run: 0,
             powered: false,
@@ -272,24 +266,17 @@ impl Machine {
     pub fn ask_deadline(&mut self) {
         let deadline = self.controller.as_ref().filter(|_| !self.frozen && self.paused.is_none());
         let due = deadline.and_then(Controller::next_deadline).map(|(at, _)| at);
-        self.due = due.map(|at| self.clock.real(self.pulse.as_ref().map_or(at, Pulse::next_deadline)));
+        self.due = due.map(|at| self.clock.real(at));
     }
 
-    /// What the daemon would answer. A request would end its pulse; this leaves it as it is.
+    /// What the daemon would answer.
     pub fn status(&self, now: Timestamp) -> Option<Status> {
-        let (controller, now) = (self.controller.as_ref()?, self.local(now));
-        let Some(pulse) = self.pulse.clone().filter(|_| controller.can_be_cloned()) else {
-            return Some(controller.status(now));
-        };
-        let mut told = controller.clone();
-        told.handle(now, pulse.end(), &mut Vec::new());
-        Some(told.status(now))
+        Some(self.controller.as_ref()?.status(self.local(now)))
     }
 
     /// The daemon is gone at this moment: what was not durable is lost, a write under way may be torn.
     pub fn lose_daemon(&mut self) {
-        (self.controller, self.pulse) = (None, None);
-        self.unread.clear();
+        self.controller = None;
         self.frozen = false;
         self.drowsy = false;
         self.due = None;

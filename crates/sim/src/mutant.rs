@@ -117,8 +117,6 @@ pub enum Mutant {
     KeepsArrivals,
     /// A daemon is not told under which numbers its heartbeat was repeated, and uses them again.
     RepeatsUntold,
-    /// A pulse does not see that its daemon has stood still.
-    PulsesThroughStall,
     /// A voter that has lost its state says that it is who it was.
     HidesForgetting,
     /// The note for the next daemon says nothing of the watchdog.

@@ -45,11 +45,11 @@ pub struct Run {
 }
 
 impl Run {
-    /// The same without a pulse and with devices that cannot be asked, both of which shift what happens by some milliseconds:
-    /// for a seed that was picked because of a coincidence.
+    /// The same with fence devices that cannot be queried, since a query shifts what happens by some milliseconds: for a seed
+    /// that was picked because of a coincidence.
     #[must_use]
     pub fn plain(mut self) -> Run {
-        (self.layout.pulses, self.layout.fence_agents, self.layout.starts_alone) = (false, false, false);
+        (self.layout.fence_agents, self.layout.starts_alone) = (false, false);
         self
     }
 }
@@ -94,7 +94,7 @@ pub fn run(run: &Run, mutant: Option<Mutant>, trace: bool) -> Verdict {
 /// Runs it, and hashes what [`World::hash_outputs`] says; restless: no daemon leaves out what it need not judge again, and
 /// nothing may come of that. With every line that the hash is made of, if wanted.
 pub fn traced(run: &Run, restless: bool, lines: bool) -> (Option<Trace>, Vec<String>) {
-    let mut world = World::new(Layout { pulses: false, ..run.layout.clone() }, run.seed, None);
+    let mut world = World::new(run.layout.clone(), run.seed, None);
     world.restless = restless;
     world.lines = lines.then(Vec::new);
     world.hash_outputs();

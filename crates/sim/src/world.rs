@@ -1,6 +1,5 @@
 //! The run of things: what happens next.
 
-mod pulse;
 mod turn;
 
 use crate::act::Act;
@@ -60,7 +59,7 @@ pub struct World {
     /// Whether no daemon ever rests, and each is watched that its record does not change without a word.
     pub restless: bool,
     /// Whether every turn of a daemon to which only time or a look has come is compared with the same turn of a clone that
-    /// does not rest; where daemons pulse, every beat of a pulse instead.
+    /// does not rest.
     pub twins: bool,
     /// What the hash is made of, a line each, if wanted.
     pub lines: Option<Vec<String>>,
@@ -72,8 +71,6 @@ pub struct World {
     pub sent: u64,
     /// Writes that daemons ordered, for figures.
     pub written: u64,
-    /// Heartbeats that a pulse made, for figures.
-    pub pulsed: u64,
     recorder: Option<Recorder>,
 }
 
@@ -104,7 +101,6 @@ impl World {
             inputs: 0,
             sent: 0,
             written: 0,
-            pulsed: 0,
             recorder: None,
         }
     }
@@ -182,7 +178,6 @@ impl World {
             inputs: self.inputs,
             sent: self.sent,
             written: self.written,
-            pulsed: self.pulsed,
             recorder: None,
         })
     }

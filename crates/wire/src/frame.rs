@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use crate::key::{Crc32, KeyState, Method};
 use crate::message::Message;
 use crate::second::SecondMessage;
-use crate::template::{Numbers, Template};
 use crate::{NEWEST_VERSION, OLDEST_VERSION};
 
 /// First bytes of each packet. Not ASCII at the start, so that no text protocol makes it by accident.
@@ -34,7 +33,7 @@ pub const MAX_PAYLOAD: usize = MAX_PACKET - HEADER_LENGTH - LONGEST_TAG;
 /// Bytes by which a name is known again that is not written out.
 const MARK_LENGTH: usize = 4;
 /// The version whose heartbeats write every name out.
-pub(crate) const FIRST: u8 = 1;
+const FIRST: u8 = 1;
 const VERSION_AT: usize = 4;
 const KEY_AT: usize = 5;
 const LINK_AT: usize = 6;
@@ -163,7 +162,7 @@ pub(crate) fn mark(name: &str) -> [u8; MARK_LENGTH] {
 
 /// Appends a message in the form of that wire version. Writing to a vector cannot fail, and no field of a message has an
 /// encoder that can.
-pub(crate) fn encode(version: u8, message: &Message, out: &mut Vec<u8>) -> bool {
+fn encode(version: u8, message: &Message, out: &mut Vec<u8>) -> bool {
     match message {
         Message::Heartbeat(heartbeat) if version > FIRST => minicbor::encode(SecondMessage::from(&**heartbeat), out),
         message => minicbor::encode(message, out),
@@ -276,13 +275,6 @@ impl KeyRing {
         Ok(())
     }
 
-    /// As [`KeyRing::seal`], for the heartbeat of the template with these numbers. Its version is one that this ring speaks.
-    pub fn seal_like(&self, template: &Template, link: LinkId, numbers: Numbers, out: &mut Vec<u8>) {
-        let head = self.begin(template.version, link, &template.heartbeat.from, out);
-        template.write(numbers, out);
-        self.signer.sign(head, out);
-    }
-
     /// Replaces the content of `out` by what stands before the payload, and says how long that is.
     fn begin(&self, version: u8, link: LinkId, sender: &NodeName, out: &mut Vec<u8>) -> usize {
         out.clear();
@@ -293,12 +285,6 @@ impl KeyRing {
             out.extend_from_slice(&mark(sender.as_str()));
         }
         out.len()
-    }
-
-    /// As [`KeyRing::open`], for a packet that has the heartbeat of the template with any numbers; none: it is another one.
-    pub fn open_like(&self, template: &Template, bytes: &[u8]) -> Result<Option<(LinkId, Numbers)>, Refusal> {
-        let (link, payload) = self.authenticate(bytes)?;
-        Ok(template.read(bytes[VERSION_AT], &payload).map(|numbers| (link, numbers)))
     }
 
     /// Checks a packet with the key that it names and reads it. Before the tag is found good only the header is

@@ -20,7 +20,6 @@ mod nesting;
 mod second;
 mod serial;
 mod stranger;
-mod template;
 mod window;
 
 pub use channel::{
@@ -37,5 +36,4 @@ pub use message::*;
 pub use nesting::{DEEPEST, is_shallow};
 pub use serial::{FRAME_DATA, SerialReceiver, SerialSender, line_bytes, line_time};
 pub use stranger::said_sender;
-pub use template::{Numbers, Template};
 pub use window::{SequenceWindow, WINDOW_BITS};

@@ -15,8 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 impl Lease {
-    /// Sends heartbeats when they are due, or at once when something must be known at once. Gives the one that was made, with
-    /// its wire version.
+    /// Sends heartbeats when they are due, or at once when something must be known at once.
     pub(crate) fn beat(
         &mut self,
         cluster: &mut Cluster,
@@ -25,7 +24,7 @@ impl Lease {
         fx: &mut Effects,
         now: Timestamp,
         epoch_age: Duration,
-    ) -> Option<(u8, Arc<Heartbeat>)> {
+    ) {
         let timing = cluster.config.cluster.timing;
         // A target that was lost or is back is said at once: the DC counts the lease from when it hears of it (R-MEM-9).
         fx.beat_now |= cluster.has_news_of_pings(now);
@@ -34,7 +33,7 @@ impl Lease {
             let next = cluster.next_keepalive_at + timing.keepalive;
             cluster.next_keepalive_at = if next > now { next } else { now + timing.keepalive };
         } else if !fx.beat_now || now.since(self.beat_at) < agreement.out_of_turn(cluster) {
-            return None;
+            return;
         }
         fx.beat_now = false;
         self.beat_at = now;
@@ -45,7 +44,6 @@ impl Lease {
             let message = Message::Heartbeat(heartbeat.clone());
             fx.out.push(Output::Send { link, version, message });
         }
-        Some((version, heartbeat))
     }
 
     fn make_heartbeat(

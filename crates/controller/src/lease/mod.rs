@@ -1,5 +1,6 @@
 //! May this node keep what it holds, and until when? `rules.rs` has the table, and here is what it is asked with.
 
+pub(crate) mod batched;
 mod boot_note;
 pub(crate) mod disk_claim;
 pub(crate) mod fence_slot;
@@ -7,7 +8,6 @@ mod gate;
 pub(crate) mod heartbeat;
 pub(crate) mod judgement;
 mod participation;
-pub(crate) mod pulse;
 pub(crate) mod repeater;
 pub(crate) mod reports;
 pub(crate) mod rules;

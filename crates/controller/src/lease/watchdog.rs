@@ -85,11 +85,6 @@ impl Watchdog {
         self.device.clone().filter(|_| self.ordered)
     }
 
-    /// When the next pet is due; none: there is no device.
-    pub(super) fn pet_at(&self) -> Option<Timestamp> {
-        self.device.as_ref().map(|_| self.next_at)
-    }
-
     fn timeout(&self) -> Duration {
         let configured = self.device.as_ref().map_or(Duration::ZERO, |device| device.timeout);
         self.armed.as_ref().map_or(configured, |armed| Duration::from_millis(u64::from(armed.timeout_ms)))

@@ -90,13 +90,13 @@ impl Node {
             // Only bookkeeping: what is due by now is judged with the next input.
             let mut clock = self.cluster.last_wake_at;
             for step in &pulsed.steps {
-                let Some((at, link, message)) = self.lease.relive(&mut self.cluster, *step) else { continue };
+                let Some((at, link, message)) = self.lease.replay_step(&mut self.cluster, *step) else { continue };
                 clock = clock.max(at);
                 if self.take_packet(clock, link, message, at) {
                     self.idle.end();
                 }
             }
-            self.lease.catch_up(&mut self.cluster, pulsed);
+            self.lease.replay_timers(&mut self.cluster, pulsed);
             return self.note_deadlines();
         }
         self.wake(now);
@@ -374,8 +374,7 @@ impl Node {
         let is_off = other.is_some_and(|other| self.fencing.is_void(&self.cluster, &other));
         self.lease.order_tiebreaker(&self.cluster, &self.resources, &mut self.fx, now, is_off);
         let epoch_age = self.epoch.epoch_age(&self.cluster, now);
-        let said = self.lease.beat(&mut self.cluster, &self.agreement, &self.resources, &mut self.fx, now, epoch_age);
-        self.idle.said = said.or(self.idle.said.take().filter(|_| rests));
+        self.lease.beat(&mut self.cluster, &self.agreement, &self.resources, &mut self.fx, now, epoch_age);
         // What a disk or a watchdog brings ends the rest.
         if self.fx.events.has_fresh() || self.fx.beat_now {
             self.idle.end();
@@ -435,8 +434,8 @@ impl Node {
         for channel in self.agreement.channels.values() {
             soonest.judges(channel.next_deadline(), TimerKind::Ledger);
         }
-        let or_at = |at: Option<Timestamp>| at.map_or(soonest.rest_ends, |at| at.min(soonest.rest_ends));
-        (self.due, self.idle.until, self.idle.undisturbed_until) = (soonest.next, or_at(silence), or_at(operation));
+        self.due = soonest.next;
+        self.idle.until = silence.map_or(soonest.rest_ends, |at| at.min(soonest.rest_ends));
     }
 }
 

@@ -23,11 +23,6 @@ impl Members {
         self.sequence
     }
 
-    /// Sequence number and number of the newest heartbeat.
-    pub fn newest_sent(&self) -> (u64, MessageNumber) {
-        (self.sequence, self.number)
-    }
-
     /// The driver has used the numbers up to these. They count as made with the newest heartbeat: none of them left before it
     /// was (R-MEM-10).
     pub fn skip_to(&mut self, number: MessageNumber, sequence: u64) {

@@ -162,7 +162,7 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
         Input::Pulsed(Pulsed {
             steps: vec![
                 PulseStep::Sent(Timestamp(number)),
-                PulseStep::Heard(Timestamp(number), LinkId(1), (number, number / 2, number / 3, 7).into()),
+                PulseStep::Heard(Timestamp(number), LinkId(1), (number, number / 2, number / 3, 7)),
             ],
             ticked_at: flag.then_some(Timestamp(number)),
             ..Pulsed::default()

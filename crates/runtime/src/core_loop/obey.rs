@@ -26,10 +26,7 @@ impl Loop {
         let controller = &mut self.core.controller;
         let files = controller.resource_files();
         let noted = self.core.recorder.as_mut().map(|recorder| {
-            // The resting thread takes this one, and has no time for a copy.
-            if !matches!(input, Input::Pulsed(_)) {
-                recorder.before(now, controller);
-            }
+            recorder.before(now, controller);
             input.clone()
         });
         controller.handle(now, input, &mut out);
@@ -57,8 +54,16 @@ impl Loop {
     pub(super) fn execute(&mut self, output: Output) {
         match output {
             Output::Send { link, version, message } => self.core.voice.take().say(link, version, &message),
-            Output::GateTick { .. } | Output::RenewLifetime { .. } | Output::VolatileLease { .. } => {
-                self.serve(&output)
+            Output::GateTick { resources, decided_at, hold } => {
+                self.inputs.extend(self.core.gate.tick(&resources, decided_at + hold));
+            }
+            Output::RenewLifetime { resources, lifetime, not_after } => {
+                self.core.gate.renew(resources, lifetime, not_after);
+            }
+            Output::VolatileLease { until } => {
+                if let Err(error) = self.core.lease.write(until) {
+                    tracing::warn!("the lease cannot be noted for the next daemon: {error}");
+                }
             }
             Output::GateShut { resources } => self.core.gate.shut(&resources),
             Output::PetWatchdog { device, not_after } => self.core.watchdog.pet(device, not_after),
@@ -74,24 +79,6 @@ impl Loop {
                 self.halted = true;
             }
             other => self.order(other),
-        }
-    }
-
-    /// The orders by which addresses go on to answer: all that a pulse gives.
-    pub(super) fn serve(&mut self, output: &Output) {
-        match output {
-            Output::GateTick { resources, decided_at, hold } => {
-                self.inputs.extend(self.core.gate.tick(resources, *decided_at + *hold));
-            }
-            Output::RenewLifetime { resources, lifetime, not_after } => {
-                self.core.gate.renew(resources.clone(), *lifetime, *not_after);
-            }
-            Output::VolatileLease { until } => {
-                if let Err(error) = self.core.lease.write(*until) {
-                    tracing::warn!("the lease cannot be noted for the next daemon: {error}");
-                }
-            }
-            other => debug_assert!(false, "{other:?} is another order"),
         }
     }
 

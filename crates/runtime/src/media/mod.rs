@@ -76,8 +76,6 @@ pub(crate) struct Media {
     beats: Own,
     /// Where `receive` goes on, so that one flooded port does not starve the next.
     turn: usize,
-    /// Whether one of [`Media::beat_sockets`] may have something to read.
-    has_beats: bool,
     room: Room,
 }
 
@@ -105,7 +103,7 @@ impl Media {
             }
         }
         let beats = Own { name: NodeName::new(""), keepalive: Duration::ZERO };
-        let mut media = Media { ports, beats, turn: 0, has_beats: false, room: Room::default() };
+        let mut media = Media { ports, beats, turn: 0, room: Room::default() };
         media.find_own_lines();
         media
     }
@@ -137,7 +135,7 @@ impl Media {
             let Some(known) = old.iter_mut().find(|known| known.key() == port.key()) else { continue };
             // What does not take the change is opened anew.
             port.open = known.open.take().and_then(|mut wire| port.tune(&mut wire, known).is_ok().then_some(wire));
-            // It may have other sockets now.
+            // The poller identifies a socket by this number, which `Media::new` has reset.
             (port.opening, port.retry_at) = (OPENINGS.fetch_add(1, Ordering::Relaxed), known.retry_at);
             for lane in &mut port.lanes {
                 let before = known.lanes.iter_mut().find(|before| before.medium == lane.medium);
@@ -181,22 +179,6 @@ impl Media {
         topic: Option<u64>,
         changes: &mut Vec<Change>,
     ) {
-        self.send_as(now, link, packet, (topic, false), changes);
-    }
-
-    /// Sends a heartbeat of a pulse, for which the peer need not wake.
-    pub(crate) fn beat(&mut self, now: Timestamp, link: LinkId, packet: &[u8], changes: &mut Vec<Change>) {
-        self.send_as(now, link, packet, (None, true), changes);
-    }
-
-    fn send_as(
-        &mut self,
-        now: Timestamp,
-        link: LinkId,
-        packet: &[u8],
-        (topic, is_beat): (Option<u64>, bool),
-        changes: &mut Vec<Change>,
-    ) {
         let found = self.ports.iter_mut().find_map(|port| {
             let lane = port.lanes.iter().position(|lane| lane.link == link)?;
             Some((port, lane))
@@ -207,7 +189,7 @@ impl Media {
         }
         let result = match &mut port.open {
             None => return,
-            Some(Wire::Udp(udp)) => udp.send(&port.lanes[lane].medium, packet, is_beat),
+            Some(Wire::Udp(udp)) => udp.send(&port.lanes[lane].medium, packet),
             Some(Wire::Line(line)) => line.send(now, packet, topic),
             Some(Wire::Disk(board)) => board.send(now, packet, topic),
         };
@@ -228,12 +210,6 @@ impl Media {
     pub(crate) fn path_of(&self, link: LinkId) -> LinkId {
         let mut lanes = self.ports.iter().flat_map(|port| &port.lanes);
         lanes.find(|lane| lane.link == link).map_or(link, |lane| lane.path)
-    }
-
-    /// The lines that lead anywhere, each with the number that packets on it carry.
-    pub(crate) fn carrying(&self) -> Vec<(LinkId, LinkId)> {
-        let lanes = self.ports.iter().flat_map(|port| &port.lanes);
-        lanes.filter(|lane| !lane.leads_here).map(|lane| (lane.link, lane.path)).collect()
     }
 
     /// Goes on writing what waits for slow lines.
@@ -257,11 +233,10 @@ impl Media {
     ) -> bool {
         let count = self.ports.len();
         let share = (limit / count.max(1)).max(1);
-        let (mut more, has_beats) = (false, std::mem::take(&mut self.has_beats));
+        let mut more = false;
         for offset in 0..count {
             let port = &mut self.ports[(self.turn + offset) % count];
-            let is_readable = std::mem::take(&mut port.readable);
-            if !is_readable && !has_beats {
+            if !std::mem::take(&mut port.readable) {
                 continue;
             }
             let links = port.links();
@@ -274,19 +249,8 @@ impl Media {
             let result = match &mut port.open {
                 None => continue,
                 Some(Wire::Udp(udp)) => {
-                    let links = |to| Links::carrying(lanes, to);
-                    // Beats first: they may have lain there for a while.
-                    let room = &mut self.room;
-                    let beats = if has_beats {
-                        udp.receive_beats((now, share), &links, room, &mut take_foreign)
-                    } else {
-                        Ok(false)
-                    };
-                    beats.and_then(|is_full| {
-                        Ok(is_full | (is_readable && udp.receive((now, share), &links, room, &mut take_foreign)?))
-                    })
+                    udp.receive(share, &|to| Links::carrying(lanes, to), &mut self.room, &mut take_foreign)
                 }
-                Some(_) if !is_readable => continue,
                 Some(Wire::Line(line)) => line.receive(now, links, take),
                 Some(Wire::Disk(board)) => board.receive(now, links, share, take),
             };
@@ -320,39 +284,10 @@ impl Media {
         })
     }
 
-    /// Where the heartbeats of the peer's pulse come in, of the ports that sort them.
-    pub(crate) fn beat_sockets(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
-        self.ports.iter().filter_map(|port| match &port.open {
-            Some(Wire::Udp(udp)) => udp.beats(),
-            _ => None,
-        })
-    }
-
-    /// Whether all ports sort them.
-    pub(crate) fn sorts_beats(&self) -> bool {
-        self.beat_sockets().count() == self.ports.len()
-    }
-
-    /// One of [`Media::beat_sockets`] has something to read, or nobody has waited for them.
-    pub(crate) fn expect_beats(&mut self) {
-        self.has_beats = true;
-    }
-
     /// Those of [`Media::sockets`] have something to read, a bit each.
     pub(crate) fn set_readable(&mut self, sockets: u64) {
         for (number, port) in self.ports.iter_mut().filter(|port| port.open.is_some()).enumerate() {
             port.readable |= sockets >> number & 1 == 1;
-        }
-    }
-
-    /// Nobody has waited for packets: any port may have some.
-    pub(crate) fn set_unwatched(&mut self, now: Timestamp) {
-        self.expect_beats();
-        for port in &mut self.ports {
-            port.readable = true;
-            if let Some(Wire::Udp(udp)) = &mut port.open {
-                udp.expect_more(now);
-            }
         }
     }
 

@@ -1,12 +1,8 @@
-//! One UDP port on one interface.
-
-mod beats;
+//! One UDP socket on one interface.
 
 use super::{Arrival, Failure, Links, Source};
 use crate::clock;
-use beats::Beats;
 use hearth_config::Medium;
-use hearth_types::Timestamp;
 use nix::errno::Errno;
 use nix::net::if_::if_nametoindex;
 use nix::sys::socket::{
@@ -26,22 +22,12 @@ const BUFFER: usize = hearth_wire::LONGEST_PACKET + 512;
 const TRAFFIC_CLASS: u32 = 0xc0;
 /// Errors of other peers' packets that may lie before ours.
 const DRAINED: usize = 64;
-/// Packets of one burst follow each other more closely.
-const TOGETHER: Duration = Duration::from_millis(1);
 const NO_INTERFACE: Option<NonZeroU32> = NonZeroU32::new(i32::MAX as u32);
 
 pub(super) struct Udp {
     socket: Socket,
-    /// Only where all lines are `ucast`: the kernel sorts no broadcasts.
-    beats: Option<Beats>,
-    /// Whether what is sent now is known as a beat.
-    marks_beats: bool,
     interface: String,
     index: u32,
-    /// When it was read last.
-    read_at: Timestamp,
-    /// When `beats` was empty last.
-    no_beats_at: Timestamp,
 }
 
 /// Room for what comes in, the same for every packet: to clear it each time would cost more than the packet does, and push
@@ -77,35 +63,11 @@ impl Udp {
             join(&socket, medium, index).and_then(|()| reach(&socket, medium, index)).map_err(failed)?;
         }
         tell_lines_apart(&socket, media).map_err(failed)?;
-        let (read_at, no_beats_at) = (Timestamp::ZERO, Timestamp::ZERO);
-        let mut udp = Udp {
-            socket,
-            beats: None,
-            marks_beats: false,
-            interface: interface.to_owned(),
-            index,
-            read_at,
-            no_beats_at,
-        };
-        udp.sort_beats(media);
-        Ok(udp)
-    }
-
-    fn sort_beats(&mut self, media: &[&Medium]) {
-        self.mark_beats(false);
-        if !are_ucast(media) || super::key(media[0]).2 {
-            self.beats = None;
-        } else if self.beats.is_none() {
-            self.beats = Beats::open(&self.socket, &self.interface);
-        }
-        if self.beats.is_none() {
-            // It fails only where the kernel has never shared the port.
-            let _ = self.socket.set_reuse_port(false);
-        }
+        Ok(Udp { socket, interface: interface.to_owned(), index })
     }
 
     /// Serves other lines of the same key. What waits to be received stays.
-    pub(super) fn tune(&mut self, old: &[&Medium], new: &[&Medium]) -> io::Result<()> {
+    pub(super) fn tune(&self, old: &[&Medium], new: &[&Medium]) -> io::Result<()> {
         let is_among = |medium: &Medium, others: &[&Medium]| others.iter().any(|other| medium.is_path_of(other));
         for medium in old.iter().filter(|medium| !is_among(medium, new)) {
             leave(&self.socket, medium, self.index)?;
@@ -116,7 +78,6 @@ impl Udp {
             }
             reach(&self.socket, medium, self.index)?;
         }
-        self.sort_beats(new);
         tell_lines_apart(&self.socket, new)
     }
 
@@ -129,12 +90,7 @@ impl Udp {
         self.socket.as_fd()
     }
 
-    pub(super) fn beats(&self) -> Option<BorrowedFd<'_>> {
-        self.beats.as_ref().map(|beats| beats.socket().as_fd())
-    }
-
-    /// `is_beat`: a heartbeat of a pulse.
-    pub(super) fn send(&mut self, medium: &Medium, packet: &[u8], is_beat: bool) -> Result<(), Failure> {
+    pub(super) fn send(&self, medium: &Medium, packet: &[u8]) -> Result<(), Failure> {
         let to = match medium {
             Medium::Ucast { peer: IpAddr::V6(peer), port, .. } => self.scoped(*peer, *port),
             Medium::Ucast { peer, port, .. } => SocketAddr::new(*peer, *port),
@@ -143,7 +99,6 @@ impl Udp {
             Medium::Mcast6 { group, port, .. } => self.scoped(*group, *port),
             Medium::Serial { .. } | Medium::Disk { .. } => return Ok(()),
         };
-        self.mark_beats(is_beat && self.beats.is_some());
         let to = SockAddr::from(to);
         let first = self.socket.send_to(packet, &to);
         let result = first.or_else(|_| {
@@ -157,46 +112,9 @@ impl Udp {
         }
     }
 
-    fn mark_beats(&mut self, are_beats: bool) {
-        if self.marks_beats != are_beats && Beats::mark(&self.socket, are_beats).is_ok() {
-            self.marks_beats = are_beats;
-        }
-    }
-
     /// Hands over at most `limit` packets, with the `links` that carry what is sent to that address; true if more may wait.
-    /// Where it was quiet before it is one: a heartbeat comes alone, and the next wait tells of another one.
     pub(super) fn receive(
-        &mut self,
-        (now, limit): (Timestamp, usize),
-        links: &dyn Fn(Option<IpAddr>) -> Links,
-        room: &mut Room,
-        take: &mut dyn FnMut(Arrival<'_>),
-    ) -> Result<bool, Failure> {
-        let was_quiet = now.since(std::mem::replace(&mut self.read_at, now)) > TOGETHER;
-        let is_full = self.read(&self.socket, if was_quiet { 1 } else { limit }, links, room, take)?;
-        Ok(is_full && !was_quiet)
-    }
-
-    /// The same for the heartbeats of the peer's pulse: all that have come.
-    pub(super) fn receive_beats(
-        &mut self,
-        (now, limit): (Timestamp, usize),
-        links: &dyn Fn(Option<IpAddr>) -> Links,
-        room: &mut Room,
-        take: &mut dyn FnMut(Arrival<'_>),
-    ) -> Result<bool, Failure> {
-        let Some(beats) = &self.beats else { return Ok(false) };
-        // The wall clock, by which the kernel stamps them, may have been set while they lay there.
-        let earliest = self.no_beats_at;
-        let mut take = |it: Arrival<'_>| take(Arrival { received_at: it.received_at.max(earliest), ..it });
-        let is_full = self.read(beats.socket(), limit, links, room, &mut take)?;
-        self.no_beats_at = if is_full { earliest } else { now };
-        Ok(is_full)
-    }
-
-    fn read(
         &self,
-        socket: &Socket,
         limit: usize,
         links: &dyn Fn(Option<IpAddr>) -> Links,
         Room { packet, control }: &mut Room,
@@ -205,8 +123,8 @@ impl Udp {
         for _ in 0..limit {
             let mut slices = [IoSliceMut::new(packet)];
             let flags = MsgFlags::MSG_DONTWAIT;
-            let received = recvmsg::<SockaddrStorage>(socket.as_raw_fd(), &mut slices, Some(control), flags);
-            let (length, source, Envelope { stamp, to, time_to_live }) = match received {
+            let received = recvmsg::<SockaddrStorage>(self.socket.as_raw_fd(), &mut slices, Some(control), flags);
+            let (length, source, Envelope { stamp, to }) = match received {
                 Ok(message) => (message.bytes, message.address, envelope(&message)),
                 Err(Errno::EAGAIN) => return Ok(false),
                 Err(Errno::EINTR) => continue,
@@ -215,22 +133,15 @@ impl Udp {
                 }
                 // A peer's refusal, or the interface went down: both show elsewhere.
                 Err(_) => {
-                    drain(socket);
+                    drain(&self.socket);
                     continue;
                 }
             };
-            if time_to_live.is_none_or(Beats::is_own) {
-                let received_at = stamp.map_or_else(clock::now, clock::from_wall);
-                let source = source.as_ref().and_then(address).map_or(Source::Unknown, Source::Address);
-                take(Arrival { bytes: &packet[..length], links: links(to), source, received_at });
-            }
+            let received_at = stamp.map_or_else(clock::now, clock::from_wall);
+            let source = source.as_ref().and_then(address).map_or(Source::Unknown, Source::Address);
+            take(Arrival { bytes: &packet[..length], links: links(to), source, received_at });
         }
         Ok(true)
-    }
-
-    /// What is received now may be more than one packet.
-    pub(super) fn expect_more(&mut self, now: Timestamp) {
-        self.read_at = now;
     }
 
     fn scoped(&self, ip: Ipv6Addr, port: u16) -> SocketAddr {
@@ -250,18 +161,13 @@ impl Udp {
 }
 
 impl Drop for Udp {
+    /// A child that is being started has a copy of the socket, which would keep the port from the next one. The kernel takes any
+    /// number for an interface, and a socket on one that does not exist is in nobody's way.
     fn drop(&mut self) {
-        release(&self.socket);
+        let _ = self.socket.bind_device_by_index_v4(NO_INTERFACE);
     }
 }
 
-/// A child that is being started has a copy of the socket, which would keep the port from the next one. The kernel takes any
-/// number for an interface, and a socket on one that does not exist is in nobody's way.
-fn release(socket: &Socket) {
-    let _ = socket.bind_device_by_index_v4(NO_INTERFACE);
-}
-
-#[cold]
 fn drain(socket: &Socket) {
     let mut buffer = [0; BUFFER];
     for _ in 0..DRAINED {
@@ -291,13 +197,9 @@ fn prepared(interface: &str, v6: bool) -> io::Result<Socket> {
     Ok(socket)
 }
 
-fn are_ucast(media: &[&Medium]) -> bool {
-    media.iter().all(|medium| matches!(medium, Medium::Ucast { .. }))
-}
-
 /// Has the kernel say to which address a packet was sent, where that tells lines apart: it costs a look at its routes.
 fn tell_lines_apart(socket: &Socket, media: &[&Medium]) -> io::Result<()> {
-    let differ = media.len() > 1 && !are_ucast(media);
+    let differ = media.len() > 1 && !media.iter().all(|medium| matches!(medium, Medium::Ucast { .. }));
     Ok(match media.first().is_some_and(|medium| super::key(medium).2) {
         true => setsockopt(socket, Ipv6RecvPacketInfo, &differ),
         false => setsockopt(socket, Ipv4PacketInfo, &differ),
@@ -346,11 +248,10 @@ struct Envelope {
     /// When it came, by the wall clock.
     stamp: Option<Duration>,
     to: Option<IpAddr>,
-    time_to_live: Option<u32>,
 }
 
 fn envelope(message: &nix::sys::socket::RecvMsg<'_, '_, SockaddrStorage>) -> Envelope {
-    let (mut stamp, mut to, mut time_to_live) = (None, None, None);
+    let (mut stamp, mut to) = (None, None);
     for part in message.cmsgs().into_iter().flatten() {
         match part {
             ControlMessageOwned::ScmTimestampns(at) => stamp = Some(Duration::from(at)),
@@ -358,9 +259,8 @@ fn envelope(message: &nix::sys::socket::RecvMsg<'_, '_, SockaddrStorage>) -> Env
                 to = Some(Ipv4Addr::from(u32::from_be(info.ipi_addr.s_addr)).into());
             }
             ControlMessageOwned::Ipv6PacketInfo(info) => to = Some(Ipv6Addr::from(info.ipi6_addr.s6_addr).into()),
-            ControlMessageOwned::Ipv4Ttl(hops) => time_to_live = u32::try_from(hops).ok(),
             _ => {}
         }
     }
-    Envelope { stamp, to, time_to_live }
+    Envelope { stamp, to }
 }

@@ -27,24 +27,6 @@ impl World {
             }
             return;
         }
-        if !self.pulses(node, &input) {
-            self.feed_controller(node, input);
-        }
-        let machine = &mut self.site.machines[node];
-        if self.site.layout.pulses && machine.pulse.is_none() {
-            let now = machine.clock.local(self.site.now);
-            machine.pulse = machine.controller.as_ref().and_then(|controller| controller.pulse(now));
-            if let Some(pulse) = &mut machine.pulse {
-                if self.site.layout.sorts_beats {
-                    pulse.may_sleep_through_beats();
-                }
-                machine.ask_deadline();
-            }
-        }
-    }
-
-    pub(super) fn feed_controller(&mut self, node: usize, input: Input) {
-        let machine = &mut self.site.machines[node];
         let Some(controller) = machine.controller.as_mut() else { return };
         let now = machine.clock.local(self.site.now);
         let mut out = std::mem::take(&mut self.spare);
@@ -59,8 +41,7 @@ impl World {
             controller.rouse();
             controller.look_at_all();
         }
-        let twin =
-            (self.twins && looked && !self.site.layout.pulses).then(|| Twin::of(controller, now, &input)).flatten();
+        let twin = (self.twins && looked).then(|| Twin::of(controller, now, &input)).flatten();
         controller.handle(now, input, &mut out);
         // The checker of agreement looks only where something was said.
         let silent = out.is_empty() && before.is_some_and(|before| before != known(controller));
@@ -85,7 +66,7 @@ impl World {
     }
 
     /// Carries out what a daemon has ordered in one turn.
-    pub(super) fn obey(&mut self, node: usize, out: &mut Vec<Output>) {
+    fn obey(&mut self, node: usize, out: &mut Vec<Output>) {
         let (count, writes) = (out.len(), out.iter().filter(|it| matches!(it, Output::Persist { .. })).count());
         // What a step says and what it orders is one moment: the checkers hear the reason first.
         let written = out.iter().rposition(|output| matches!(output, Output::Persist { .. })).map_or(0, |at| at + 1);
@@ -185,7 +166,6 @@ fn is_beat(input: &Input) -> bool {
         input,
         Input::Packet { message: Message::Heartbeat(_), .. }
             | Input::Deadline
-            | Input::Pulsed(_)
             | Input::PingAnswered { .. }
             | Input::WireRound { .. }
     )

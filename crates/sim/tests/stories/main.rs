@@ -31,7 +31,6 @@ mod pills;
 mod pondering;
 mod prevents;
 mod promoted;
-mod pulse;
 mod quorum;
 mod rest;
 mod restores;

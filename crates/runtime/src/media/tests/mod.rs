@@ -1,7 +1,6 @@
 //! Media against a real kernel, each test in network namespaces of its own threads: they end with the threads, so nothing
 //! is left behind. Needs CAP_SYS_ADMIN and CAP_NET_ADMIN, and fails without them.
 
-mod beats;
 mod change;
 mod serial;
 mod space;
@@ -42,8 +41,7 @@ fn send(media: &mut Media, link: u8, packet: &[u8]) {
 }
 
 fn sources(media: &Media) -> Vec<PollFd<'_>> {
-    let all = media.sockets().map(|(_, socket)| socket).chain(media.beat_sockets());
-    all.map(|socket| PollFd::new(socket, PollFlags::POLLIN)).collect()
+    media.sockets().map(|(_, socket)| PollFd::new(socket, PollFlags::POLLIN)).collect()
 }
 
 /// What comes within the span; all that is there at once.
@@ -62,7 +60,6 @@ fn heard_now(media: &mut Media) -> Vec<Heard> {
     let (mut all, mut changes) = (Vec::new(), Vec::new());
     loop {
         media.set_readable(u64::MAX);
-        media.expect_beats();
         media.receive(clock::now(), 64, &mut changes, &mut |arrival| {
             all.push(Heard { bytes: arrival.bytes.to_vec(), link: arrival.links.first(), source: arrival.source });
         });

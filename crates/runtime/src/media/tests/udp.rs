@@ -299,25 +299,6 @@ fn r_wire_7_a_flood_on_one_interface_delays_neither_timers_nor_the_next_interfac
     }
 }
 
-/// Harm: each heartbeat costs a look that finds nothing behind it; or packets that come together cost a wake each.
-#[test]
-#[ignore = "needs root: ./run test"]
-fn what_comes_alone_is_taken_with_one_look_and_what_comes_together_with_two() {
-    let peer = pair();
-    let mut near = opened(&[bcast(0)]);
-    let mut far = peer.there(|| opened(&[bcast(0)]));
-    carries(&mut far, 0, &mut near, b"the wire is there");
-    (0..10).for_each(|_| send(&mut far, 0, b"one of ten"));
-    let mut taken = |at| {
-        let (mut count, mut changes) = (0, Vec::new());
-        near.set_readable(1);
-        near.receive(at, 64, &mut changes, &mut |_| count += 1);
-        count
-    };
-    let later = clock::now() + Duration::from_secs(1);
-    assert_eq!((taken(later), taken(later)), (1, 9));
-}
-
 fn is_readable(media: &Media, socket: usize) -> bool {
     let sources: Vec<BorrowedFd<'_>> = media.sockets().map(|(_, socket)| socket).collect();
     let mut sources = [PollFd::new(sources[socket], PollFlags::POLLIN)];
@@ -340,20 +321,18 @@ fn r_wire_7_a_port_is_free_once_it_is_closed_though_a_child_has_a_copy_of_its_so
     }
 }
 
-/// Harm: behind a heartbeat that nobody has waited for, what matters lies unread for another beat.
+/// Harm: a second daemon, or the old Heartbeat, which sets SO_REUSEPORT, binds the port and takes half of the packets.
 #[test]
 #[ignore = "needs root: ./run test"]
-fn all_is_read_that_has_come_while_nobody_waited() {
-    let peer = pair();
-    let mut near = opened(&[ucast(0, "10.77.0.2")]);
-    let mut far = peer.there(|| opened(&[ucast(0, "10.77.0.1")]));
-    carries(&mut far, 0, &mut near, b"first");
-    while !heard(&mut near, AGAIN).is_empty() {}
-    // A veth has delivered when the call returns.
-    send(&mut far, 0, b"beat");
-    send(&mut far, 0, b"news");
-    let (now, mut all) = (clock::now() + AGAIN, Vec::new());
-    near.set_unwatched(now);
-    let more = near.receive(now, 16, &mut Vec::new(), &mut |arrival| all.push(arrival.bytes.to_vec()));
-    assert_eq!((all, more), (vec![b"beat".to_vec(), b"news".to_vec()], false));
+fn no_other_program_can_share_the_port() {
+    let _peer = pair();
+    let lines = [ucast(0, "10.77.0.2")];
+    let _media = opened(&lines);
+    let refusal = prepare(&[], &lines).err().expect("the port is in use");
+    assert!(refusal.contains("`ss -lnup` shows what uses it"), "{refusal}");
+    let other = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::DGRAM, None).unwrap();
+    other.set_reuse_port(true).unwrap();
+    other.bind_device(Some(b"eth0")).unwrap();
+    let error = other.bind(&std::net::SocketAddr::from(([0, 0, 0, 0], 694)).into()).unwrap_err();
+    assert_eq!(error.kind(), std::io::ErrorKind::AddrInUse);
 }
