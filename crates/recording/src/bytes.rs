@@ -1,4 +1,4 @@
-//! Small parts of the format: numbers of variable length, sums, byte strings.
+//! Small parts of the format: numbers of variable length, byte strings.
 
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -30,27 +30,6 @@ pub(crate) fn take<'a>(from: &mut &'a [u8], length: usize) -> Option<&'a [u8]> {
     let (taken, rest) = from.split_at_checked(length)?;
     *from = rest;
     Some(taken)
-}
-
-/// CRC-32 (IEEE): finds damage; nobody forges a recording that he could as well rewrite.
-pub(crate) fn crc(bytes: &[u8]) -> u32 {
-    const TABLE: [u32; 256] = table();
-    !bytes.iter().fold(u32::MAX, |sum, byte| (sum >> 8) ^ TABLE[usize::from(sum as u8 ^ byte)])
-}
-
-const fn table() -> [u32; 256] {
-    let mut table = [0; 256];
-    let mut at = 0;
-    while at < 256 {
-        let (mut value, mut bit) = (at as u32, 0);
-        while bit < 8 {
-            value = (value >> 1) ^ (0xEDB8_8320 & (value & 1).wrapping_neg());
-            bit += 1;
-        }
-        table[at] = value;
-        at += 1;
-    }
-    table
 }
 
 /// Bytes that are stored as such and not as a list of numbers.

@@ -1,6 +1,6 @@
 //! Reading a recording.
 
-use crate::bytes::{crc, take, take_number};
+use crate::bytes::{take, take_number};
 use crate::delta::Seen;
 use crate::write::{END, GAP, HEAD, INPUT, WALL};
 use crate::{Head, MAGIC};
@@ -113,7 +113,7 @@ impl<'a> Reader<'a> {
                 Some((take(&mut from, length as usize)?, sum))
             })();
             if let Some((block, sum)) = block
-                && crc(block) == sum
+                && crc32fast::hash(block) == sum
             {
                 (self.block, self.rest) = (block, from);
                 return Ok(true);

@@ -1,6 +1,6 @@
 //! Writing a recording.
 
-use crate::bytes::{Bytes, crc, put_number};
+use crate::bytes::{Bytes, put_number};
 use crate::check::Scratch;
 use crate::delta::Seen;
 use crate::{Check, MAGIC};
@@ -143,7 +143,7 @@ impl<W: Write> Writer<W> {
         }
         let mut bytes = Vec::with_capacity(self.block.len() + 8);
         bytes.extend_from_slice(&(self.block.len() as u32).to_le_bytes());
-        bytes.extend_from_slice(&crc(&self.block).to_le_bytes());
+        bytes.extend_from_slice(&crc32fast::hash(&self.block).to_le_bytes());
         bytes.append(&mut self.block);
         self.written += bytes.len() as u64;
         self.to.write_all(&bytes)?;

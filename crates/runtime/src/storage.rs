@@ -314,14 +314,9 @@ fn line(bytes: &[u8]) -> Option<(String, usize)> {
 
 /// CRC-32 (IEEE): finds damage; nobody forges our own disk.
 fn crc(parts: &[&[u8]]) -> u32 {
-    let mut value = u32::MAX;
-    for byte in parts.iter().copied().flatten() {
-        value ^= u32::from(*byte);
-        for _ in 0..8 {
-            value = (value >> 1) ^ (0xEDB8_8320 & (value & 1).wrapping_neg());
-        }
-    }
-    !value
+    let mut hasher = crc32fast::Hasher::new();
+    parts.iter().for_each(|part| hasher.update(part));
+    hasher.finalize()
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! What a machine says to the others over the disk: packets in the last sector of its slot, as they would go over a network.
 
-use crate::record::{Damage, Reader, crc};
+use crate::record::{Damage, Reader};
 use crate::{Id, SECTOR};
 use alloc::vec::Vec;
 
@@ -51,7 +51,7 @@ impl Board {
             bytes.extend_from_slice(packet);
         }
         bytes.resize(SECTOR - 4, 0);
-        let sum = crc(&bytes);
+        let sum = crc32fast::hash(&bytes);
         bytes.extend_from_slice(&sum.to_be_bytes());
         bytes
     }

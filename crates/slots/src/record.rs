@@ -46,13 +46,6 @@ impl fmt::Display for Damage {
     }
 }
 
-/// CRC-32 as of IEEE 802.3.
-pub(crate) fn crc(bytes: &[u8]) -> u32 {
-    !bytes.iter().fold(u32::MAX, |sum, byte| {
-        (0..8).fold(sum ^ u32::from(*byte), |sum, _| (sum >> 1) ^ (0xedb8_8320 & (sum & 1).wrapping_neg()))
-    })
-}
-
 /// Writes fields one behind the other; the sum comes last.
 pub(crate) struct Writer {
     bytes: [u8; RECORD],
@@ -84,7 +77,7 @@ impl Writer {
     }
 
     pub(crate) fn sealed(mut self) -> [u8; RECORD] {
-        let sum = crc(&self.bytes[..RECORD - 4]);
+        let sum = crc32fast::hash(&self.bytes[..RECORD - 4]);
         self.bytes[RECORD - 4..].copy_from_slice(&sum.to_be_bytes());
         self.bytes
     }
@@ -107,7 +100,7 @@ impl<'a> Reader<'a> {
         }
         let (body, sum) = bytes.split_at(bytes.len().saturating_sub(4));
         let rest = body.strip_prefix(magic).ok_or(Damage::Foreign)?;
-        if crc(body).to_be_bytes() != *sum {
+        if crc32fast::hash(body).to_be_bytes() != *sum {
             return Err(Damage::Torn);
         }
         Ok(Reader { bytes: rest })

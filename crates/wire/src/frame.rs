@@ -9,7 +9,7 @@ use core::fmt;
 use hearth_types::{LinkId, NodeName};
 use serde::{Deserialize, Serialize};
 
-use crate::key::{Crc32, KeyState, Method};
+use crate::key::{KeyState, Method};
 use crate::message::Message;
 use crate::second::SecondMessage;
 use crate::{NEWEST_VERSION, OLDEST_VERSION};
@@ -155,9 +155,7 @@ impl Refusal {
 
 /// By what a name is known again.
 pub(crate) fn mark(name: &str) -> [u8; MARK_LENGTH] {
-    let mut crc = Crc32::new();
-    crc.update(name.as_bytes());
-    crc.value().to_be_bytes()
+    crc32fast::hash(name.as_bytes()).to_be_bytes()
 }
 
 /// Appends a message in the form of that wire version. Writing to a vector cannot fail, and no field of a message has an

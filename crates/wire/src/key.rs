@@ -4,6 +4,7 @@ use aes_siv::siv::Aes256Siv;
 use alloc::borrow::Cow;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
+use crc32fast::Hasher;
 use hmac::{Hmac, KeyInit, Mac};
 use md5::Md5;
 use sha1::Sha1;
@@ -49,7 +50,7 @@ impl Method {
 /// A key with the cluster's name already absorbed; cloned for each packet.
 #[derive(Clone)]
 pub(crate) enum KeyState {
-    Crc(Crc32),
+    Crc(Hasher),
     Md5(Hmac<Md5>),
     Sha1(Hmac<Sha1>),
     Sha256(Hmac<Sha256>),
@@ -62,7 +63,7 @@ impl KeyState {
         let length = (name.len() as u64).to_be_bytes();
         Some(match method {
             Method::Crc => {
-                let mut crc = Crc32::new();
+                let mut crc = Hasher::new();
                 crc.update(&length);
                 crc.update(name);
                 KeyState::Crc(crc)
@@ -98,7 +99,7 @@ impl KeyState {
             KeyState::Crc(crc) => {
                 let mut crc = crc.clone();
                 crc.update(out);
-                out.extend_from_slice(&crc.value().to_be_bytes());
+                out.extend_from_slice(&crc.finalize().to_be_bytes());
             }
             KeyState::Md5(mac) => append(mac, out),
             KeyState::Sha1(mac) => append(mac, out),
@@ -132,7 +133,7 @@ impl KeyState {
             KeyState::Crc(crc) => {
                 let mut crc = crc.clone();
                 crc.update(bytes);
-                crc.value().to_be_bytes() == tag
+                crc.finalize().to_be_bytes() == tag
             }
             KeyState::Md5(mac) => mac.clone().chain_update(bytes).verify_slice(tag).is_ok(),
             KeyState::Sha1(mac) => mac.clone().chain_update(bytes).verify_slice(tag).is_ok(),
@@ -151,27 +152,4 @@ fn prepared<M: Mac + KeyInit>(key: &[u8], length: &[u8], name: &[u8]) -> Option<
 fn append<M: Mac + Clone>(mac: &M, out: &mut Vec<u8>) {
     let tag = mac.clone().chain_update(out.as_slice()).finalize().into_bytes();
     out.extend_from_slice(&tag);
-}
-
-/// CRC-32 of IEEE 802.3, reflected.
-#[derive(Clone)]
-pub(crate) struct Crc32(u32);
-
-impl Crc32 {
-    pub(crate) fn new() -> Crc32 {
-        Crc32(!0)
-    }
-
-    pub(crate) fn update(&mut self, bytes: &[u8]) {
-        for byte in bytes {
-            self.0 ^= u32::from(*byte);
-            for _ in 0..8 {
-                self.0 = (self.0 >> 1) ^ (0xEDB8_8320 & (self.0 & 1).wrapping_neg());
-            }
-        }
-    }
-
-    pub(crate) fn value(&self) -> u32 {
-        !self.0
-    }
 }
