@@ -38,6 +38,12 @@ pub fn record(row: &Row) {
     );
 }
 
+/// Writes a figure beside its upper limit. A figure that depends on the machine's speed is shown and fails no test.
+pub fn record_guard(guard: &str, measured: f64, limit: f64) {
+    println!("{guard}: {measured:.1}, limit {limit}");
+    write("guard", guard, json!({ "guard": guard, "measured": measured, "limit": limit }));
+}
+
 /// Writes what a node costs while nothing happens.
 pub fn record_cost(node: &str, cost: Value) {
     let mut line = json!({ "idle": node });
@@ -124,14 +130,13 @@ fn table(lines: &[Value]) -> String {
         ));
     }
     text.push_str(
-        "\n| idle node | CPU ms/s | times a bare loop | resident MB | processes | packets/s sent | bytes/s sent |\n| --- | --- | --- | --- | --- | --- | --- |\n",
+        "\n| idle node | CPU ms/s | resident MB | processes | packets/s sent | bytes/s sent |\n| --- | --- | --- | --- | --- | --- |\n",
     );
     for line in lines.iter().filter(|line| line["idle"].is_string()) {
         text.push_str(&format!(
-            "| {} | {} | {} | {} | {} | {} | {} |\n",
+            "| {} | {} | {} | {} | {} | {} |\n",
             line["idle"].as_str().unwrap_or(""),
             figure(line, "cpu_ms_per_s"),
-            times(line["cpu_ms_per_s"].as_f64(), line["bare_ms_per_s"].as_f64()),
             figure(line, "resident_mb"),
             line["processes"],
             figure(line, "packets_per_s"),
@@ -145,14 +150,21 @@ fn table(lines: &[Value]) -> String {
              | {asked} | {moves} | {lost} | {twice} |\n"
         ));
     }
+    text.push_str(&guards(lines));
     text.push_str(&growth(lines));
     text.push_str(&soaks(lines));
     text.push_str(&groups(lines));
     text
 }
 
-fn times(own: Option<f64>, bare: Option<f64>) -> String {
-    own.zip(bare).map_or("-".into(), |(own, bare)| format!("{:.2}", own / bare))
+fn guards(lines: &[Value]) -> String {
+    let mut text = String::from("\n| guard | measured | limit | result |\n| --- | --- | --- | --- |\n");
+    for line in lines.iter().filter(|line| line["guard"].is_string()) {
+        let [measured, limit] = ["measured", "limit"].map(|key| line[key].as_f64().unwrap_or(f64::NAN));
+        let (guard, result) = (line["guard"].as_str().unwrap_or(""), if measured <= limit { "met" } else { "MISSED" });
+        text.push_str(&format!("| {guard} | {measured:.1} | {limit} | {result} |\n"));
+    }
+    text
 }
 
 fn growth(lines: &[Value]) -> String {

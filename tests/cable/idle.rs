@@ -1,23 +1,23 @@
 //! What a node costs while nothing happens. `HEARTH_KEEPALIVE=10` looks at a heartbeat every 10 ms, and 200 at the times
 //! that ha.cf has if it says nothing, as `./run bench` does too.
 
-use crate::bench::{ADDRESS_LINE, Bench, UDP, programs};
-use crate::figures::record_cost;
-use hearth_lab::{BareLoop, Client, Files, Observer, Space, now, wait_until};
+use crate::bench::{ADDRESS_LINE, Bench, UDP};
+use crate::figures::{record_cost, record_guard};
+use hearth_lab::{Client, Files, Observer, Space, now, wait_until};
 use serde_json::json;
 use std::time::Duration;
 
-/// For so long it is looked at, or for so many beats where that is longer.
+/// Duration of one measurement.
 const WINDOW: Duration = Duration::from_secs(6);
-const BEATS: u32 = 150;
-/// Of so many the median counts, where a keepalive is asked for: one alone varies by a tenth.
-const WINDOWS: usize = 5;
+/// Number of measurements, of which the median counts, when `HEARTH_KEEPALIVE` is set: a single one varies by a tenth.
+const WINDOWS: usize = 9;
 const SETTLED: Duration = Duration::from_secs(4);
-/// As long as a heartbeat of a pair, in bytes.
-const PACKET: usize = 170;
 /// Time between two heartbeats, in milliseconds, if nobody asks for another one.
 const KEEPALIVE: u64 = 50;
 const DEFAULT_KEEPALIVE: u64 = 200;
+/// Limits for an idle owner at the default times, including its supervisor.
+const MAX_CPU_MS_PER_S: f64 = 3.0;
+const MAX_RESIDENT_MB: f64 = 16.0;
 /// Wake-ups a second of all threads at that pace: 20 for its own heartbeats, 20 to 40 for the peer's (whose two packets
 /// come as one or one by one), 2 for the recording.
 const WAKES: f64 = 65.0;
@@ -53,8 +53,7 @@ fn used(machine: &Space) -> Used {
     }
 }
 
-/// Harm: a node at rest works without need. What that costs in processor time depends on the machine: it is written beside
-/// what a loop costs at the same time that does nothing but send and receive such packets, and judged by nobody.
+/// Harm: an idle node does needless work. Wake-ups and packets are checked; CPU time depends on the machine and is only shown.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn cost() {
@@ -69,35 +68,25 @@ fn cost() {
     // Questions cost too: client and observer are gone meanwhile.
     let Bench { cluster, client, observer, .. } = bench;
     drop::<(Client, Observer)>((client, observer));
-    // Who wakes right behind another one finds the kernel's code in the caches, and needs half the time. So the loop is a little
-    // faster, and meets the daemons in every phase; its time is counted by the beat.
-    let period = Duration::from_millis(keepalive) * (BEATS - 1) / BEATS;
-    let bare = BareLoop::start(&programs().helper, cluster.lab.disk(), PACKET, period).unwrap();
     // What is said of a start, and the announcements of the address, are over then.
     wait_until(SETTLED, Duration::from_secs(1), || None::<()>);
-    let read = || (now(), bare.cpu().unwrap(), ["a", "b"].map(|name| used(cluster.lab.machine(name).unwrap())));
-    let window = asked.map_or(WINDOW, |keepalive| (Duration::from_millis(keepalive) * BEATS).max(2 * WINDOW));
+    let read = || ["a", "b"].map(|name| used(cluster.lab.machine(name).unwrap()));
     let mut readings = vec![read()];
     for _ in 0..asked.map_or(1, |_| WINDOWS) {
-        wait_until(window, Duration::from_secs(1), || None::<()>);
+        wait_until(WINDOW, Duration::from_secs(1), || None::<()>);
         readings.push(read());
     }
     for (node, role) in ["owner", "standby"].into_iter().enumerate() {
-        let mut windows = Vec::new();
-        for ((from, bare_before, before), (to, bare_after, after)) in readings.iter().zip(&readings[1..]) {
-            let bare = (bare_after - bare_before) as f64 * f64::from(BEATS - 1) / f64::from(BEATS);
-            let times = (after[node].cpu - before[node].cpu) as f64 / bare;
-            windows.push((times, &before[node], &after[node], bare / (to - from) as f64 * 1e3));
-        }
-        println!("{role}: {:.2?} times the bare loop", windows.iter().map(|it| it.0).collect::<Vec<_>>());
-        windows.sort_by(|one, other| one.0.total_cmp(&other.0));
-        let (_, before, after, bare) = windows[windows.len() / 2];
-        judge(role, before, after, bare, keepalive);
+        let mut windows: Vec<_> = readings.windows(2).map(|pair| (&pair[0][node], &pair[1][node])).collect();
+        windows.sort_by_key(|(before, after)| after.cpu - before.cpu);
+        let (before, after) = windows[windows.len() / 2];
+        judge(role, before, after, keepalive);
     }
 }
 
 /// Writes the row; fails on what can be counted.
-fn judge(role: &str, before: &Used, after: &Used, bare: f64, keepalive: u64) {
+fn judge(role: &str, before: &Used, after: &Used, keepalive: u64) {
+    let has_limits = role == "owner" && keepalive == DEFAULT_KEEPALIVE;
     let role = if keepalive == KEEPALIVE { role.to_owned() } else { format!("{role}, every {keepalive} ms") };
     let oftener = KEEPALIVE as f64 / keepalive as f64;
     let seconds = (after.at - before.at) as f64 / 1e9;
@@ -105,17 +94,21 @@ fn judge(role: &str, before: &Used, after: &Used, bare: f64, keepalive: u64) {
     let (cpu, wakes) = (each(before.cpu, after.cpu) / 1e6, each(before.wakes, after.wakes));
     let (resident, packets) = (after.resident as f64 / 1024.0, each(before.packets, after.packets));
     println!(
-        "{role}: {cpu:.2} ms/s (bare loop {bare:.2}), {wakes:.1} wakes/s, {packets:.1} packets/s, {resident:.1} MB, {} \
+        "{role}: {cpu:.2} ms/s, {wakes:.1} wakes/s, {packets:.1} packets/s, {resident:.1} MB, {} \
          processes",
         after.processes
     );
     record_cost(
         &role,
         json!({
-            "cpu_ms_per_s": cpu, "bare_ms_per_s": bare, "resident_mb": resident, "processes": after.processes,
+            "cpu_ms_per_s": cpu, "resident_mb": resident, "processes": after.processes,
             "packets_per_s": packets, "bytes_per_s": each(before.bytes, after.bytes),
         }),
     );
+    if has_limits {
+        record_guard("idle owner, default times: CPU, ms a second", cpu, MAX_CPU_MS_PER_S);
+        record_guard("idle owner, default times: resident memory, MB", resident, MAX_RESIDENT_MB);
+    }
     assert_eq!(after.processes, 2, "one process beside its supervisor");
     let (most_wakes, most_packets) = (WAKES * oftener, PACKETS * oftener);
     assert!(wakes <= most_wakes, "{role}: {wakes:.1} wakes/s, the bound is {most_wakes}");

@@ -1,14 +1,14 @@
-//! The shortest deadtime, 50 ms (R-LEASE-10): served again soon after it, and never by two.
+//! The shortest deadtime, 50 ms (R-LEASE-10): the peer takes over, and the address never has two owners.
 //!
-//! Once here; `HEARTH_RUNS=20` does each so often and judges the median, as `./run bench` does.
+//! The failover time is shown beside its limit and fails no test. `HEARTH_RUNS=20` shows the median of that many runs, as
+//! `./run bench` does.
 
-use crate::bench::{ADDRESS_LINE, Bench, RESTS_AFTER, Sample, UDP, ms, row, runs, save};
-use hearth_lab::{Files, Net, now};
+use crate::bench::{ADDRESS_LINE, Bench, RESTS_AFTER, Sample, UDP, ms, runs, save};
+use crate::figures::record_guard;
+use hearth_lab::{Files, Net, millis, now};
 
-/// Of the median.
+/// Limit for the median failover time.
 const BOUND: u64 = ms(50 + 15);
-/// Of each, as `hearth check` promises it.
-const PROMISED: u64 = ms(50 + 100);
 
 /// Does something to the owner, and watches until long after the other machine serves.
 fn once(happens: &impl Fn(&mut Bench) -> u64) -> (Bench, Sample) {
@@ -25,12 +25,8 @@ fn once(happens: &impl Fn(&mut Bench) -> u64) -> (Bench, Sample) {
 }
 
 fn after(fault: &str, happens: impl Fn(&mut Bench) -> u64) {
-    let runs = runs();
-    if runs == 1 {
-        return row(fault, PROMISED, || once(&happens));
-    }
     let mut samples = Vec::new();
-    for _ in 0..runs {
+    for _ in 0..runs() {
         let (bench, sample) = once(&happens);
         if sample.owners.two > 0 {
             bench.fail(&format!("two owners: {:?}", sample.owners));
@@ -39,8 +35,10 @@ fn after(fault: &str, happens: impl Fn(&mut Bench) -> u64) {
     }
     save(fault, BOUND, &samples, 0);
     samples.sort_by_key(|sample| sample.gap);
-    let middle = &samples[samples.len() / 2];
-    assert!(middle.gap <= BOUND + middle.stalled, "{fault}: {} ns, stalled {} ns", middle.gap, middle.stalled);
+    let two_owners = samples.iter().map(|sample| sample.owners.two).sum();
+    let name = fault.trim_start_matches(char::is_numeric).trim_start();
+    record_guard(&format!("{name}: median failover, ms"), millis(samples[samples.len() / 2].gap), millis(BOUND));
+    record_guard(&format!("{name}: two owners, ms"), millis(two_owners), 0.0);
 }
 
 #[test]

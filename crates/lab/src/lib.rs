@@ -22,7 +22,6 @@
 #![deny(unsafe_code)]
 
 mod asks;
-mod bare;
 mod client;
 mod clock;
 mod cluster;
@@ -42,7 +41,6 @@ mod stall;
 mod sys;
 mod verdict;
 
-pub use bare::BareLoop;
 pub use client::{Answer, Client, Felt};
 pub use clock::{millis, now, wait_until};
 pub use cluster::{Cluster, Files, Programs};
