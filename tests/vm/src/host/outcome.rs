@@ -4,6 +4,7 @@ use super::event::{Event, NAMES, What, Who};
 use super::files::{DEADTIME_S, FENCE_S, WATCHDOG_S};
 use super::stage::Stage;
 use anyhow::{bail, ensure};
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 /// A reset and everything until the group runs again, or two turns of fencing: far beyond what either takes.
@@ -27,6 +28,21 @@ pub struct Row {
     pub off: Option<Duration>,
     /// Who mounted it next, and until then.
     pub mounted: Option<(Who, Duration)>,
+    /// The time limits that were missed.
+    pub missed: Vec<String>,
+}
+
+impl Row {
+    /// Records a miss unless `took` is within `limits`. For limits that depend on the host's speed, never for safety.
+    pub fn check_time(&mut self, what: &str, took: Duration, limits: RangeInclusive<Duration>) {
+        if !limits.contains(&took) {
+            self.missed.push(format!(
+                "{what} took {took:.1?}, expected {:.1?} to {:.1?}",
+                limits.start(),
+                limits.end()
+            ));
+        }
+    }
 }
 
 pub fn order(stage: &Stage, row: &mut Row, line: &str) -> anyhow::Result<()> {
@@ -54,7 +70,7 @@ pub fn fenced(stage: &mut Stage, row: &mut Row) -> anyhow::Result<()> {
     let least = Duration::from_secs(DEADTIME_S) - Duration::from_millis(500);
     ensure!(off - at >= least, "the owner was fenced after {:?}, before its deadtime", off - at);
     let most = Duration::from_secs(2 * DEADTIME_S + 2 * FENCE_S + 4);
-    ensure!(off - at <= most, "fencing took {:?}", off - at);
+    row.check_time("fencing", off - at, least..=most);
     Ok(())
 }
 
@@ -67,7 +83,7 @@ pub fn proven(stage: &mut Stage, row: &mut Row) -> anyhow::Result<()> {
     let least = Duration::from_secs(WATCHDOG_S + 1);
     ensure!(mounted - at >= least, "it was mounted after {:?}, when nothing was proven", mounted - at);
     let most = Duration::from_secs(DEADTIME_S + WATCHDOG_S) * 21 / 20 + Duration::from_secs(1) + 2 * LATE;
-    ensure!(mounted - at <= most, "it took {:?}", mounted - at);
+    row.check_time("the failover", mounted - at, least..=most);
     Ok(())
 }
 
@@ -116,8 +132,7 @@ pub fn reset(stage: &mut Stage, row: &mut Row) -> anyhow::Result<()> {
         bail!("{} mounted it {:?} before the reset", NAMES[who], reset - early);
     }
     let timeout = Duration::from_secs(WATCHDOG_S);
-    ensure!(reset - at + EARLY >= timeout, "it was reset after {:?}, too early", reset - at);
-    ensure!(reset - at <= timeout + LATE, "it was reset after {:?}, too late", reset - at);
+    row.check_time("the watchdog reset", reset - at, timeout - EARLY..=timeout + LATE);
     let (who, mounted) = stage.until("one of them mounts it", LIMIT, |judge, _| judge.mounted(None, at))?;
     stage.until("and writes", LIMIT, |judge, _| judge.has_written(who, mounted).then_some(()))?;
     row.mounted = Some((who, mounted - at));

@@ -73,10 +73,13 @@ const SCENES: &[Scene] = &[
 ];
 
 /// Plays them; whether all went well. Scenes of one setup share a stage.
+///
+/// `short` must pass on a busy host, so a missed time limit is only printed. `timed` plays the same scenes with their limits.
 pub fn play(kit: &Kit, wanted: &[String]) -> anyhow::Result<bool> {
+    let enforces_times = wanted != ["short"];
     let is_wanted = |scene: &&Scene| match wanted {
         [] => true,
-        [short] if short == "short" => scene.short,
+        [form] if form == "short" || form == "timed" => scene.short,
         names => names.iter().any(|name| scene.name.contains(name.as_str())),
     };
     let scenes: Vec<&Scene> = SCENES.iter().filter(is_wanted).collect();
@@ -91,7 +94,7 @@ pub fn play(kit: &Kit, wanted: &[String]) -> anyhow::Result<bool> {
             None => (Stage::new(kit, &scene.setup)?, scene.setup),
         };
         let from = Instant::now();
-        match scene_on(scene, &mut on) {
+        match scene_on(scene, &mut on, enforces_times) {
             Ok(line) => {
                 if std::env::var_os("HEARTH_VM_STORY").is_some() {
                     println!("{}", on.story(from));
@@ -133,12 +136,12 @@ fn close(stage: Option<(Stage, Setup)>, table: &mut Vec<String>) -> bool {
     }
 }
 
-fn scene_on(scene: &Scene, stage: &mut Stage) -> anyhow::Result<String> {
+fn scene_on(scene: &Scene, stage: &mut Stage, enforces_times: bool) -> anyhow::Result<String> {
     println!("--- {}", scene.name);
     stage.break_switches(false);
     let owner = stage.whole(&scene.setup).context("before anything happens")?;
     stage.break_switches(scene.switch == Switch::Broken);
-    let mut row = Row { at: Instant::now(), owner, reset: None, off: None, mounted: None };
+    let mut row = Row { at: Instant::now(), owner, reset: None, off: None, mounted: None, missed: Vec::new() };
     (scene.play)(stage, &mut row)?;
     if !scene.spoils {
         stage.judge.verdict(row.at)?;
@@ -146,6 +149,8 @@ fn scene_on(scene: &Scene, stage: &mut Stage) -> anyhow::Result<String> {
         stage.whole(&scene.setup).context("afterwards")?;
         stage.judge.verdict(row.at)?;
     }
+    ensure!(!enforces_times || row.missed.is_empty(), "{}", row.missed.join("; "));
+    row.missed.iter().for_each(|miss| println!("not checked in the short form: {miss}"));
     let seconds = |span: Option<Duration>| span.map_or("-".into(), |span| format!("{:.1} s", span.as_secs_f64()));
     let mounted = row.mounted.map_or("-".into(), |(who, span)| {
         format!("{} on {}", seconds(Some(span)), if who == row.owner { "the same" } else { "the other" })

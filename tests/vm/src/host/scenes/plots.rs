@@ -265,7 +265,7 @@ pub(super) fn muted_and_hangs(stage: &mut Stage, row: &mut Row) -> anyhow::Resul
     let least = Duration::from_secs(DEADTIME_S) * 4 / 5 - Duration::from_secs(1) + Duration::from_secs(SELF_FENCE_S);
     ensure!(reset - at >= least, "it was reset after {:?}, when it had time left", reset - at);
     let most = Duration::from_secs(DEADTIME_S + SELF_FENCE_S) + LATE;
-    ensure!(reset - at <= most, "it was reset after {:?}", reset - at);
+    row.check_time("the reset", reset - at, least..=most);
     let up = stage.until("it boots", LIMIT, |_, seen| {
         find(seen, reset, |event| event.who == owner && event.what == What::Up).map(|event| event.at)
     })?;
@@ -339,7 +339,7 @@ pub(super) fn power_cut_beside_a_pill(stage: &mut Stage, row: &mut Row) -> anyho
     ensure!(mounted - at >= least, "it was mounted after {:?}, when nothing was proven", mounted - at);
     // The turn of the one that has nothing comes second (R-PAIR-2).
     let most = Duration::from_secs(2 * DEADTIME_S + 2 * PILL_S) + 2 * LATE;
-    ensure!(mounted - at <= most, "it took {:?}", mounted - at);
+    row.check_time("the failover", mounted - at, least..=most);
     stage.machines[row.owner].power_on()
 }
 
@@ -368,7 +368,7 @@ pub(super) fn resumed_and_hangs(stage: &mut Stage, row: &mut Row) -> anyhow::Res
     })?;
     row.reset = Some(reset - resumed);
     let most = Duration::from_secs(WATCHDOG_S) + LATE;
-    ensure!(reset - resumed <= most, "it was reset {:?} after it went on", reset - resumed);
+    row.check_time("the watchdog reset", reset - resumed, Duration::ZERO..=most);
     ensure!(stage.judge.owner() == Some(1 - owner), "the other one lost it");
     Ok(())
 }
