@@ -4,6 +4,7 @@
 //! the machine boots: the machine that does not serve an address can ask it, too, and must not take the answer for its own.
 
 use crate::cancel::Cancel;
+use crate::http::{self, Excerpt, Request};
 use crate::process::{self, Ending, Invocation};
 use crate::reason;
 use crate::runner::span;
@@ -13,7 +14,6 @@ use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceId};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Longest time of one question, whatever the whole may take.
@@ -23,8 +23,8 @@ const AGAIN: Duration = Duration::from_millis(500);
 /// Between the first two to what begins; each later pause is twice as long.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// Most that is read of an answer.
-const ANSWER: usize = 1 << 20;
+/// Bytes of a page that are held in memory while searching for the expected text.
+const SEARCH_WINDOW: usize = 256 << 10;
 
 /// Does one operation.
 pub(crate) async fn run(scripts: &Scripts, request: &OpRequest, cancel: &mut Cancel) -> OpOutcome {
@@ -35,8 +35,11 @@ pub(crate) async fn run(scripts: &Scripts, request: &OpRequest, cancel: &mut Can
     };
     let asked = async {
         match request.action {
-            OpAction::Probe if begun.is_file() => OpOutcome::Ok,
-            OpAction::Probe => OpOutcome::NotRunning,
+            OpAction::Probe => match begun.try_exists() {
+                Ok(true) => OpOutcome::Ok,
+                Ok(false) => OpOutcome::NotRunning,
+                Err(error) => failed(format!("{}: {error}", begun.display())),
+            },
             OpAction::Monitor => monitor(scripts, &check, request.timeout).await,
             OpAction::Start => start(scripts, &check, request.timeout, &begun).await,
             OpAction::Stop => match fs::remove_file(&begun) {
@@ -97,7 +100,10 @@ async fn ask(scripts: &Scripts, check: &Check<'_>, timeout: Duration) -> Result<
     let asked = async {
         match check {
             Check::Connect(server) => connect(server).await.map(drop),
-            Check::Http { server, path, text } => http(server, path, *text).await,
+            Check::Http { tls, server, path, text } => {
+                let stream = connect(server).await?;
+                fetch_page(stream, *tls, server, path, *text).await.map_err(|why| format!("{} {why}", name(check)))
+            }
             Check::Command { program, args } => command(scripts, program, args, timeout).await,
         }
     };
@@ -110,7 +116,7 @@ async fn ask(scripts: &Scripts, check: &Check<'_>, timeout: Duration) -> Result<
 fn name(check: &Check<'_>) -> String {
     match check {
         Check::Connect(server) => server.to_string(),
-        Check::Http { server, path, .. } => format!("http://{server}{path}"),
+        Check::Http { tls, server, path, .. } => format!("{}://{server}{path}", if *tls { "https" } else { "http" }),
         Check::Command { program, .. } => (*program).to_owned(),
     }
 }
@@ -120,43 +126,27 @@ async fn connect(server: &Server<'_>) -> Result<TcpStream, String> {
     TcpStream::connect((server.host, server.port)).await.map_err(refused)
 }
 
-/// In the oldest form, in which an answer comes in one piece and ends with the connection.
-async fn http(server: &Server<'_>, path: &str, text: Option<&str>) -> Result<(), String> {
-    let lost = |error| format!("http://{server}{path} gives no answer: {error}");
-    let mut stream = connect(server).await?;
-    let question = format!(
-        "GET {path} HTTP/1.0\r\nHost: {server}\r\nUser-Agent: hearth\r\nAccept: */*\r\nConnection: close\r\n\r\n"
-    );
-    stream.write_all(question.as_bytes()).await.map_err(lost)?;
-    let mut answer = Vec::new();
-    let mut buffer = [0; 8192];
-    loop {
-        let count = stream.read(&mut buffer).await.map_err(lost)?;
-        answer.extend_from_slice(&buffer[..count]);
-        let is_over = count == 0 || answer.len() >= ANSWER;
-        if let Some(verdict) = judge(&answer, text, is_over) {
-            return verdict.map_err(|why| format!("http://{server}{path} {why}"));
-        }
+/// Requests a page. The error completes a sentence that starts with the URL.
+async fn fetch_page(
+    stream: TcpStream,
+    tls: bool,
+    server: &Server<'_>,
+    path: &str,
+    text: Option<&str>,
+) -> Result<(), String> {
+    let authority = server.to_string();
+    let host = authority.strip_suffix(if tls { ":443" } else { ":80" }).unwrap_or(&authority);
+    let request = Request { tls, is_head: false, host, target: path };
+    let response = http::send(stream, request).await.map_err(|error| format!("gives no answer: {error}"))?;
+    if !response.status.is_success() && !response.status.is_redirection() {
+        return Err(format!("answers with HTTP status {}", response.status.as_u16()));
     }
-}
-
-/// What an answer means as far as it has come; none: it depends on the rest.
-fn judge(answer: &[u8], text: Option<&str>, is_over: bool) -> Option<Result<(), String>> {
-    let answer = String::from_utf8_lossy(answer);
-    let Some((line, _)) = answer.split_once('\n') else {
-        return is_over.then(|| Err("does not answer as a web server".to_owned()));
-    };
-    let code = line.strip_prefix("HTTP/").and_then(|line| line.split(' ').nth(1)?.trim().parse::<u16>().ok());
-    match code {
-        None => return Some(Err("does not answer as a web server".to_owned())),
-        Some(200..=399) => {}
-        Some(_) => return Some(Err(format!("answers: {}", line.trim()))),
-    }
-    let Some(text) = text else { return Some(Ok(())) };
-    let body = answer.split_once("\r\n\r\n").or_else(|| answer.split_once("\n\n")).map_or("", |(_, body)| body);
-    match body.contains(text) {
-        true => Some(Ok(())),
-        false => is_over.then(|| Err(format!("answers without `{text}`"))),
+    let Some(text) = text else { return Ok(()) };
+    let expected = text.to_owned();
+    let contains = move |excerpt: &Excerpt| String::from_utf8_lossy(&excerpt.bytes).contains(&expected);
+    match response.search(SEARCH_WINDOW, contains).await {
+        true => Ok(()),
+        false => Err(format!("answers without `{text}`")),
     }
 }
 
@@ -184,27 +174,5 @@ async fn command(scripts: &Scripts, program: &str, args: &[String], timeout: Dur
         Ending::Exited(code) => Err(format!("{program} exited with {code}{}", said())),
         Ending::Signalled(signal) => Err(format!("{program} was ended by signal {signal}{}", said())),
         Ending::TimedOut { .. } | Ending::Cancelled => Err(format!("{program} did not end within {}", span(timeout))),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::judge;
-
-    #[test]
-    fn an_answer_is_judged_as_soon_as_it_can_be() {
-        let judge = |answer: &str, text, is_over| judge(answer.as_bytes(), text, is_over);
-        assert_eq!(judge("HTTP/1.1 20", None, false), None);
-        assert_eq!(judge("HTTP/1.1 200 OK\r\n", None, false), Some(Ok(())));
-        assert_eq!(judge("HTTP/1.1 302 Found\r\n", None, false), Some(Ok(())));
-        let said = |why: &str| Some(Err(why.to_owned()));
-        assert_eq!(judge("HTTP/1.1 503 Busy\r\n", Some("ok"), false), said("answers: HTTP/1.1 503 Busy"));
-        assert_eq!(judge("SSH-2.0-OpenSSH\r\n", None, false), said("does not answer as a web server"));
-        assert_eq!(judge("", None, true), said("does not answer as a web server"));
-        // Only what it shows counts, not how it calls itself.
-        let page = "HTTP/1.1 200 OK\r\nServer: ok\r\n\r\ndown";
-        assert_eq!(judge(page, Some("ok"), false), None);
-        assert_eq!(judge(page, Some("ok"), true), said("answers without `ok`"));
-        assert_eq!(judge(page, Some("down"), false), Some(Ok(())));
     }
 }

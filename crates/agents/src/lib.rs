@@ -21,6 +21,7 @@ pub mod cancel;
 mod check;
 pub mod fence;
 pub mod filesystem;
+pub mod http;
 mod lives;
 pub mod manual;
 pub mod process;

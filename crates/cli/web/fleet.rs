@@ -1,13 +1,9 @@
 //! Other clusters: their state as their own `hearth web` tells it.
 
-use super::body::Answer;
 use hearth_control::Status;
-use hyper::body::Body;
-use hyper::{Request, Uri, header};
-use hyper_util::rt::TokioIo;
-use std::future::poll_fn;
+use hearth_runtime::http::{self, Request};
+use hyper::Uri;
 use std::io;
-use std::pin::Pin;
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -103,26 +99,18 @@ fn plain(error: &io::Error) -> String {
 async fn ask(uri: &Uri) -> io::Result<Status> {
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
     let stream = TcpStream::connect((host, uri.port_u16().unwrap_or(80))).await?;
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    let connection = tokio::spawn(connection);
     let authority = uri.authority().map(ToString::to_string).unwrap_or_default();
-    let request = Request::get(uri.path()).header(header::HOST, authority).body(Answer::Whole(None));
-    let read = async {
-        let answer = sender.send_request(request.map_err(io::Error::other)?).await.map_err(io::Error::other)?;
-        if !answer.status().is_success() {
-            return Err(io::Error::other(format!("HTTP {}", answer.status())));
+    let request = Request { tls: false, is_head: false, host: &authority, target: uri.path() };
+    let mut response = http::send(stream, request).await?;
+    if !response.status.is_success() {
+        return Err(io::Error::other(format!("HTTP {}", response.status)));
+    }
+    let mut text = Vec::new();
+    while let Some(chunk) = response.chunk().await? {
+        text.extend_from_slice(&chunk);
+        if text.len() > LONGEST {
+            return Err(io::Error::other("the answer never ends"));
         }
-        let (mut body, mut text) = (answer.into_body(), Vec::new());
-        while let Some(frame) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
-            text.extend_from_slice(&frame.map_err(io::Error::other)?.into_data().unwrap_or_default());
-            if text.len() > LONGEST {
-                return Err(io::Error::other("the answer never ends"));
-            }
-        }
-        serde_json::from_slice(&text).map_err(io::Error::other)
-    };
-    let status = read.await;
-    connection.abort();
-    status
+    }
+    serde_json::from_slice(&text).map_err(io::Error::other)
 }

@@ -190,6 +190,12 @@ impl Director {
         due.min()
     }
 
+    /// Marks services as this director's even if they are not configured, so that the next [`Input::TableSeen`] and
+    /// [`Input::Role`] remove them. A previous process may have installed them from another version of the file.
+    pub fn inherit(&mut self, services: impl IntoIterator<Item = Service>) {
+        self.former.extend(services);
+    }
+
     /// What this machine is.
     pub fn role(&self) -> Role {
         self.role.unwrap_or(Role::Watch)

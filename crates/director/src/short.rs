@@ -2,7 +2,9 @@
 //!
 //! `serve ADDRESS:PORT[/udp] METHOD SERVER[*WEIGHT]... [scheduler NAME] [persistent SECONDS] [fallback SERVER] [check ...]`
 
-use crate::balance::{Agent, Check, Http, Method, Pace, Protocol, Question, RealServer, Service, VirtualServer};
+use crate::balance::{
+    Agent, Check, Http, Method, Pace, Protocol, Question, RealServer, Service, VirtualServer, split_url,
+};
 use crate::fault::{Fault, Faults};
 use crate::place::{Places, QUOTES, Word};
 use crate::{Balancer, Parsed, SCHEDULERS};
@@ -240,7 +242,8 @@ fn check(kind: &Word<'_>, values: &[Word<'_>], service: Service, places: &mut Pl
         "ping" => Question::Ping,
         "tls" => Question::Tls,
         scheme @ ("http" | "https") => {
-            let path = text(0).unwrap_or_else(|| "/".into());
+            let path = text(0).unwrap_or_default();
+            let path = if path.starts_with('/') || split_url(&path).is_some() { path } else { format!("/{path}") };
             Question::Http(Http { over_tls: scheme == "https", path, pattern: text(1), ..Http::default() })
         }
         "dns" => {

@@ -3,7 +3,7 @@
 mod machine;
 
 use hearth_config::Level;
-use hearth_director::balance::{Method, Question, VirtualServer};
+use hearth_director::balance::{Method, Question, Service, VirtualServer};
 use hearth_director::{Parsed, ldirectord};
 use machine::Machine;
 use proptest::prelude::*;
@@ -102,6 +102,32 @@ fn what_can_only_mean_one_thing_is_taken() {
         "virtual=192.0.2.1:80\n  real=192.0.2.2:80 gate\n  request=\u{fffd}/\u{fffd}\n",
     ] {
         assert_eq!(told(text), plain, "{text}");
+    }
+}
+
+/// Harm: a real server that passes ldirectord's check was checked with another protocol, path or timeout, and removed.
+#[test]
+fn a_check_uses_the_protocol_path_and_timeout_of_ldirectord() {
+    let check = |service: &str, lines: &str| {
+        let text = format!("checktimeout=1\nnegotiatetimeout=9\nvirtual={service}\n real=192.0.2.2 masq\n{lines}");
+        servers(&text).remove(0).servers.remove(0).check
+    };
+    let simple = check("192.0.2.1:99", " service=simpletcp\n protocol=udp");
+    assert!(matches!(simple.question, Question::Text { over_tcp: false, .. }), "{simple:?}");
+    assert!(matches!(check("7", " service=dns").question, Question::Dns { over_tcp: false, .. }));
+    assert!(matches!(check("192.0.2.1:53", " protocol=tcp").question, Question::Dns { over_tcp: true, .. }));
+    assert_eq!(check("7", " service=radius").question, Question::Datagram);
+    let page = check("192.0.2.1:80", " request=\"probe?url=http://db/\"");
+    assert_eq!(page.question.to_string(), "answers http /probe?url=http://db/");
+    assert_eq!(page.pace.connect.as_secs(), 9);
+    assert_eq!(check("192.0.2.1:80", " checktype=connect").pace.connect.as_secs(), 1);
+}
+
+/// The run directory stores services in this form, and a director that cannot read them leaves them in the kernel.
+#[test]
+fn stored_services_are_read_back() {
+    for line in ["192.0.2.1:80", "[2001:db8::1]:53/udp", "mark 7", "mark 7/ipv6"] {
+        assert_eq!(line.parse::<Service>().map(|service| service.to_string()), Ok(line.into()));
     }
 }
 

@@ -61,6 +61,7 @@ mod watchdog;
 
 pub use daemon::{DaemonError, Folders, configuration, run};
 pub use fences::foreseen as foreseen_fences;
+pub use hearth_agents::http;
 pub use hearth_net::{Cut, Snapshot};
 pub use self_fence::refusal as self_fence_refusal;
 pub use stalls::{kernel_step, longest_stall};

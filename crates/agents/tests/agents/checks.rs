@@ -73,6 +73,35 @@ async fn a_server_that_hangs_is_found_out_in_a_bounded_time() {
 }
 
 #[tokio::test]
+async fn unusual_responses_do_not_restart_a_healthy_web_server() {
+    let site = Site::new();
+    // The text straddles the end of the first search window, or follows several windows.
+    let large = |length| &*format!("HTTP/1.1 200 OK\r\n\r\n{}all is ok", "x".repeat(length)).leak();
+    for page in [
+        large((256 << 10) - 4),
+        large(3 << 20),
+        "HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 200 OK\r\n\r\nall is ok",
+        "HTTP/1.0 200 OK\n\nall is ok\n",
+        "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n4\r\nall \r\n5\r\nis ok\r\n0\r\n\r\n",
+    ] {
+        let server = web(page, Arc::new(AtomicBool::new(true)), Arc::default()).await;
+        let outcome = site.run(check(OpAction::Monitor, &[&format!("http://{server}/"), "all is ok"])).await;
+        assert_eq!(outcome, OpOutcome::Ok, "{page:.60}");
+    }
+}
+
+#[tokio::test]
+async fn an_error_status_or_a_missing_tls_handshake_fails_the_check() {
+    let site = Site::new();
+    let server = web("HTTP/1.1 503 Busy\r\n\r\n", Arc::new(AtomicBool::new(true)), Arc::default()).await;
+    for (scheme, reason) in [("http", "answers with HTTP status 503"), ("https", "does not use TLS")] {
+        let url = format!("{scheme}://{server}/");
+        let outcome = site.run(check(OpAction::Monitor, &[&url])).await;
+        assert!(says(&outcome, &url) && says(&outcome, reason), "{outcome:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_port_and_a_program_can_be_asked() {
     let site = Site::new();
     let server = web("", Arc::default(), Arc::default()).await;

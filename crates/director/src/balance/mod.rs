@@ -51,6 +51,23 @@ impl Service {
     }
 }
 
+/// Parses the text that [`fmt::Display`] writes.
+impl core::str::FromStr for Service {
+    type Err = ();
+
+    fn from_str(text: &str) -> Result<Service, ()> {
+        let (name, suffix) = text.split_once('/').unwrap_or((text, ""));
+        match (name.strip_prefix("mark "), suffix) {
+            (Some(mark), "" | "ipv6") => {
+                Ok(Service::Mark { mark: mark.parse().map_err(drop)?, is_ipv6: suffix == "ipv6" })
+            }
+            (None, "") => name.parse().map(Service::Tcp).map_err(drop),
+            (None, "udp") => name.parse().map(Service::Udp).map_err(drop),
+            _ => Err(()),
+        }
+    }
+}
+
 impl fmt::Display for Service {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -226,6 +243,8 @@ pub enum Question {
         send: String,
         /// A regular expression; none: any answer.
         pattern: Option<String>,
+        /// Over TCP, else UDP.
+        over_tcp: bool,
     },
     /// ICMP echo.
     Ping,
@@ -255,6 +274,14 @@ pub struct Http {
     pub statuses: Vec<u16>,
     /// A regular expression that the answer must match.
     pub pattern: Option<String>,
+}
+
+/// Splits an absolute URL into its scheme, its authority, and the rest. Returns `None` for anything else, such as a path
+/// whose query contains a URL.
+pub fn split_url(url: &str) -> Option<(&str, &str, &str)> {
+    let (scheme, rest) = url.split_once("://")?;
+    let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    (!scheme.is_empty() && scheme.bytes().all(|byte| byte.is_ascii_alphabetic())).then_some((scheme, authority, path))
 }
 
 /// Protocols whose servers are known by their first words.

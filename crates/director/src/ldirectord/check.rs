@@ -1,7 +1,7 @@
 //! `checktype` and `service`: what a real server is asked.
 
 use super::Entry;
-use crate::balance::{Http, Protocol, Question, Service};
+use crate::balance::{Http, Protocol, Question, Service, split_url};
 use crate::fault::Fault;
 use crate::place::Places;
 use alloc::format;
@@ -137,9 +137,6 @@ impl<'a> Asked<'a> {
             "oracle" => "it must take a connection; nothing is asked of the database",
             "radius" => "its machine must answer ping and the port must not be refused; nobody logs in",
             "sip" => "it must take a connection, or of UDP the port must not be refused",
-            "https" if places.machine.not_a_program("/usr/bin/openssl").is_some() => {
-                "without the openssl program it must only answer as TLS does; no page is asked for"
-            }
             "imaps" | "pops" | "ldaps" => "it must answer as TLS does; nobody logs in",
             _ => return,
         };
@@ -191,11 +188,17 @@ impl Look<'_> {
             }
             "connect" if is_udp => Question::Datagram,
             "connect" => Question::Connect,
-            _ => self.negotiate(is_udp, own),
+            _ => self.negotiate(service, own),
         }
     }
 
-    fn negotiate(&self, is_udp: bool, own: Option<(&str, &str)>) -> Question {
+    /// Returns true if the check talks to the service, so that `negotiatetimeout` covers its connection too.
+    pub(super) fn negotiates(&self) -> bool {
+        self.kind == "negotiate" && self.service != UNKNOWN
+    }
+
+    fn negotiate(&self, service: Service, own: Option<(&str, &str)>) -> Question {
+        let is_udp = matches!(service, Service::Udp(_));
         let request = own.map(|(request, _)| request).or(self.asked.request).unwrap_or("");
         let expect = own.map(|(_, receive)| receive).or(self.asked.receive).filter(|text| !text.is_empty());
         let expect = expect.map(str::to_string);
@@ -210,16 +213,17 @@ impl Look<'_> {
             "smtp" | "submission" => Protocol::Smtp,
             "dns" => {
                 let name = request.trim_matches('/').to_string();
-                return Question::Dns { name, expect, over_tcp: !is_udp };
+                return Question::Dns { name, expect, over_tcp: matches!(service, Service::Tcp(_)) };
             }
             "http" | "http_proxy" | "https" => return Question::Http(self.page(request, expect)),
             "imaps" | "pops" | "ldaps" => return Question::Tls,
             "simpletcp" => {
                 // The original puts a slash before each request, and sends what stands behind the first one.
                 let send = request.strip_prefix('/').unwrap_or(request).replace("\\n", "\n");
-                return Question::Text { send, pattern: expect };
+                return Question::Text { send, pattern: expect, over_tcp: !is_udp };
             }
             "none" => return Question::Nothing,
+            "radius" => return Question::Datagram,
             _ if is_udp => return Question::Datagram,
             _ => return Question::Connect,
         };
@@ -228,13 +232,12 @@ impl Look<'_> {
 
     fn page(&self, request: &str, pattern: Option<String>) -> Http {
         let mut host = self.asked.host.filter(|host| !host.is_empty()).map(str::to_string);
-        let path = match request.trim_start_matches('/').split_once("://") {
+        let path = match split_url(request.trim_start_matches('/')) {
             Some(_) if self.service == "http_proxy" => request.trim_start_matches('/').to_string(),
             // The real server itself is asked, by the name that stands in the URL.
-            Some((_, rest)) => {
-                let (name, path) = rest.split_once('/').unwrap_or((rest, ""));
+            Some((_, name, path)) => {
                 host = host.or_else(|| Some(name.to_string()));
-                format!("/{path}")
+                format!("/{}", path.strip_prefix('/').unwrap_or(path))
             }
             None => format!("/{}", request.trim_start_matches('/')),
         };

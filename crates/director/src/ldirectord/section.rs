@@ -259,13 +259,14 @@ fn prefix(entry: Option<&Entry<'_>>, service: Service, places: &mut Places<'_>) 
 }
 
 /// How often, and when it counts: what is written counts as the original counts it.
-fn pace(lines: &Lines<'_>, all: &Settings<'_>, question: &Question) -> Pace {
+fn pace(lines: &Lines<'_>, all: &Settings<'_>, look: &Look<'_>, question: &Question) -> Pace {
     let own = &lines.own;
     let connect = own.connect.or(own.answer).or(all.connect).or(all.answer);
     let answer = own.answer.or(own.connect).or(all.answer).or(all.connect);
     let every = if matches!(question, Question::Command { .. }) { EVERY_PROGRAM } else { EVERY };
     let connect = connect.unwrap_or(CONNECT);
     let fall = own.failures.or(all.failures).unwrap_or(if connect >= SURE { 1 } else { 2 });
+    let connect = answer.filter(|_| look.negotiates()).map_or(connect, |answer| answer.max(connect));
     let answer = answer.unwrap_or(ANSWER);
     Pace { every: own.every.or(all.every).unwrap_or(every), connect, answer, fall, rise: 1 }
 }
@@ -286,7 +287,7 @@ fn servers(
     let port = lines.check_port.or(Some(asked).filter(|port| *port != 0)).or(port_of(look.service)).unwrap_or(0);
     let one = |ip| {
         let question = look.question(service, real.asked, Ends { from: from.clone(), to: (bracketed(ip), asked) });
-        let pace = pace(lines, all, &question);
+        let pace = pace(lines, all, look, &question);
         RealServer {
             address: SocketAddr::new(ip, real.port),
             method: real.method,

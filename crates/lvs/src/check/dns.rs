@@ -1,198 +1,152 @@
-//! A name server: whether it answers, and with what.
+//! The DNS check: builds the query and evaluates the response.
 
-use super::{Verdict, matches, plain, span};
-use hearth_director::balance::Check;
+use super::pattern::Pattern;
+use super::{Verdict, plain};
+use simple_dns::rdata::RData;
+use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE, header_buffer};
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, UdpSocket};
-use tokio::time::timeout;
+use tokio::net::TcpStream;
 
-/// Number of the question; of one connection each.
-const ID: [u8; 2] = [0x48, 0x61];
-/// So many questions in the time that there is: one may get lost.
-const TRIES: u32 = 3;
-const A: u16 = 1;
-const NS: u16 = 2;
-const PTR: u16 = 12;
-const AAAA: u16 = 28;
-const CNAME: u16 = 5;
+/// The query ID. It can be constant because every check has its own socket.
+const ID: u16 = 0x4861;
 
-/// Asks over UDP.
-pub(super) async fn over_udp(source: Option<IpAddr>, check: &Check, name: &str, expect: Option<&str>) -> Verdict {
-    let any = if check.ip.is_ipv4() { IpAddr::from([0; 4]) } else { IpAddr::from([0; 16]) };
-    let open = async {
-        let socket = UdpSocket::bind(SocketAddr::new(source.unwrap_or(any), 0)).await?;
-        socket.connect((check.ip, check.port)).await?;
-        io::Result::Ok(socket)
-    };
-    let socket = open.await.map_err(|error| plain(&error))?;
-    let question = question(name, expect);
-    for _ in 0..TRIES {
-        socket.send(&question).await.map_err(|error| plain(&error))?;
-        let mut answer = [0; 4096];
-        match timeout(check.pace.connect / TRIES, socket.recv(&mut answer)).await {
-            Ok(Ok(length)) => return judge(&answer[..length], name, expect),
-            Ok(Err(error)) => return Err(plain(&error)),
-            Err(_) => {}
-        }
-    }
-    Err(format!("silent for {}", span(check.pace.connect)))
-}
-
-/// Asks on an open connection.
+/// Runs the check on an open TCP connection.
 pub(super) async fn over_tcp(mut stream: TcpStream, name: &str, expect: Option<&str>) -> Verdict {
-    let question = question(name, expect);
-    let talk = async {
-        stream.write_all(&[&(question.len() as u16).to_be_bytes()[..], &question].concat()).await?;
-        let length = stream.read_u16().await?;
-        let mut answer = vec![0; length.into()];
-        stream.read_exact(&mut answer).await?;
-        io::Result::Ok(answer)
+    let query = build_query(name, expect)?;
+    let exchange = async {
+        stream.write_all(&[&(query.len() as u16).to_be_bytes()[..], &query].concat()).await?;
+        let mut response = vec![0; stream.read_u16().await?.into()];
+        stream.read_exact(&mut response).await?;
+        io::Result::Ok(response)
     };
-    judge(&talk.await.map_err(|error| plain(&error))?, name, expect)
+    evaluate(&exchange.await.map_err(|error| plain(&error))?, name, expect)
 }
 
-/// What is asked for: the name of an address, else the address of a name; without a name, who serves the root.
-fn question(name: &str, expect: Option<&str>) -> Vec<u8> {
+/// Builds a PTR query for an address, an A or AAAA query for a name, and an NS query for the root if `name` is empty.
+pub(super) fn build_query(name: &str, expect: Option<&str>) -> Result<Vec<u8>, String> {
     let (name, kind) = match name.parse::<IpAddr>() {
         Ok(IpAddr::V4(ip)) => {
             let [a, b, c, d] = ip.octets();
-            (format!("{d}.{c}.{b}.{a}.in-addr.arpa"), PTR)
+            (format!("{d}.{c}.{b}.{a}.in-addr.arpa"), TYPE::PTR)
         }
         Ok(IpAddr::V6(ip)) => {
             let digits = ip.octets().into_iter().rev().map(|byte| format!("{:x}.{:x}.", byte & 15, byte >> 4));
-            (digits.collect::<String>() + "ip6.arpa", PTR)
+            (digits.collect::<String>() + "ip6.arpa", TYPE::PTR)
         }
-        Err(_) if name.is_empty() => (String::new(), NS),
-        Err(_) if expect.is_some_and(|text| text.contains(':')) => (name.to_owned(), AAAA),
-        Err(_) => (name.to_owned(), A),
+        Err(_) if name.is_empty() => (String::new(), TYPE::NS),
+        Err(_) if expect.is_some_and(expects_ipv6) => (name.to_owned(), TYPE::AAAA),
+        Err(_) => (name.to_owned(), TYPE::A),
     };
-    let mut out = [&ID[..], &[1, 0, 0, 1, 0, 0, 0, 0, 0, 0]].concat();
-    for label in name.split('.').filter(|label| !label.is_empty()) {
-        let label = &label.as_bytes()[..label.len().min(63)];
-        out.push(label.len() as u8);
-        out.extend_from_slice(label);
-    }
-    out.push(0);
-    out.extend_from_slice(&kind.to_be_bytes());
-    out.extend_from_slice(&[0, 1]);
-    out
+    let invalid = |_| format!("`{name}` is not a valid DNS name");
+    let mut packet = Packet::new_query(ID);
+    packet.set_flags(PacketFlag::RECURSION_DESIRED);
+    packet.questions.push(Question::new(Name::new(&name).map_err(invalid)?, kind.into(), CLASS::IN.into(), false));
+    packet.build_bytes_vec().map_err(invalid)
 }
 
-fn judge(answer: &[u8], name: &str, expect: Option<&str>) -> Verdict {
-    let is_answer = answer.len() >= 12 && answer[..2] == ID && answer[2] & 0x80 != 0;
-    if !is_answer {
-        return Err("its answer is no DNS".into());
+/// Returns true if the pattern contains a colon that is not regular expression syntax, as in `(?:` or `[[:digit:]]`.
+fn expects_ipv6(pattern: &str) -> bool {
+    ["?:", "?i:", "[[:", ":]]"].iter().fold(pattern.to_owned(), |rest, syntax| rest.replace(syntax, "")).contains(':')
+}
+
+/// Accepts a message whose header marks it as the response to our query.
+pub(super) fn check_header(message: &[u8]) -> Verdict {
+    let is_ours = header_buffer::id(message).is_ok_and(|id| id == ID);
+    match is_ours && has_flag(message, PacketFlag::RESPONSE) {
+        true => Ok(()),
+        false => Err("the response is not valid DNS".into()),
     }
-    match answer[3] & 15 {
-        0 => {}
-        2 => return Err(format!("it cannot resolve {name} (SERVFAIL)")),
-        3 => return Err(format!("it knows no {name} (NXDOMAIN)")),
-        5 => return Err("it refuses to answer".into()),
-        code => return Err(format!("it answers with error {code}")),
+}
+
+/// Returns true if the response did not fit into a datagram.
+pub(super) fn is_truncated(response: &[u8]) -> bool {
+    has_flag(response, PacketFlag::TRUNCATION)
+}
+
+fn has_flag(message: &[u8], flag: PacketFlag) -> bool {
+    header_buffer::has_flags(message, flag).unwrap_or(false)
+}
+
+/// Checks the response code and compares the answer records with `expect`.
+pub(super) fn evaluate(response: &[u8], name: &str, expect: Option<&str>) -> Verdict {
+    check_header(response)?;
+    let invalid = |error| format!("the response is not valid DNS ({error})");
+    match header_buffer::rcode(response).map_err(invalid)? {
+        RCODE::NoError => {}
+        // A healthy authoritative server refuses the query for the root.
+        RCODE::Refused if name.is_empty() => {}
+        RCODE::ServerFailure => return Err(format!("the server cannot resolve {name} (SERVFAIL)")),
+        RCODE::NameError => return Err(format!("{name} does not exist (NXDOMAIN)")),
+        RCODE::Refused => return Err("the server refused the query (REFUSED)".into()),
+        code => return Err(format!("the server returned DNS error {code:?}")),
     }
     let Some(expect) = expect else { return Ok(()) };
-    let found = records(answer).unwrap_or_default();
-    // A whole address is that one; anything else may be a part of what is answered, as in old files.
-    let is_part = |text: &str| expect.parse::<IpAddr>().is_err() && matches(text.as_bytes(), expect).is_ok();
-    let is_it = |text: &String| {
-        let text = text.trim_end_matches('.');
-        text.eq_ignore_ascii_case(expect.trim_end_matches('.')) || is_part(text)
+    let packet = Packet::parse(response).map_err(invalid)?;
+    let found: Vec<String> = packet.answers.iter().filter_map(|record| record_text(&record.rdata)).collect();
+    let pattern = Pattern::new(expect)?;
+    // A complete address must match exactly; anything else is a name or a pattern.
+    let is_expected = |text: &String| match expect.parse::<IpAddr>() {
+        Ok(address) => text.parse() == Ok(address),
+        Err(_) => text.eq_ignore_ascii_case(expect.trim_end_matches('.')) || pattern.is_in(text.as_bytes()),
     };
-    match found.iter().any(is_it) {
+    match found.iter().any(is_expected) {
         true => Ok(()),
-        false if found.is_empty() => Err(format!("it has no answer for {name}")),
-        false => Err(format!("it resolves {name} to {}", found.join(", "))),
+        false if found.is_empty() => Err(format!("the server has no record for {name}")),
+        false => Err(format!("the server resolves {name} to {}", found.join(", "))),
     }
 }
 
-fn number(answer: &[u8], at: usize) -> Option<usize> {
-    Some(usize::from(u16::from_be_bytes(answer.get(at..at + 2)?.try_into().ok()?)))
-}
-
-/// The name at a place, and what stands behind it.
-fn name_at(answer: &[u8], mut at: usize) -> Option<(String, usize)> {
-    let (mut name, mut behind) = (String::new(), None);
-    // Names that refer to themselves end here.
-    for _ in 0..128 {
-        let length = usize::from(*answer.get(at)?);
-        match length {
-            0 => return Some((name, behind.unwrap_or(at + 1))),
-            192.. => {
-                behind.get_or_insert(at + 2);
-                at = number(answer, at)? & 0x3fff;
-            }
-            _ => {
-                name += &String::from_utf8_lossy(answer.get(at + 1..at + 1 + length)?);
-                name.push('.');
-                at += 1 + length;
-            }
-        }
+fn record_text(data: &RData<'_>) -> Option<String> {
+    match data {
+        RData::A(record) => Some(Ipv4Addr::from(record.address).to_string()),
+        RData::AAAA(record) => Some(Ipv6Addr::from(record.address).to_string()),
+        RData::PTR(name) => Some(name.0.to_string()),
+        RData::CNAME(name) => Some(name.0.to_string()),
+        _ => None,
     }
-    None
-}
-
-/// Addresses and names in the answer.
-fn records(answer: &[u8]) -> Option<Vec<String>> {
-    let (mut at, mut found) = (12, Vec::new());
-    for _ in 0..number(answer, 4)? {
-        at = name_at(answer, at)?.1 + 4;
-    }
-    for _ in 0..number(answer, 6)? {
-        at = name_at(answer, at)?.1;
-        let (kind, length) = (number(answer, at)? as u16, number(answer, at + 8)?);
-        let data = answer.get(at + 10..at + 10 + length)?;
-        match kind {
-            A => found.push(IpAddr::from(<[u8; 4]>::try_from(data).ok()?).to_string()),
-            AAAA => found.push(IpAddr::from(<[u8; 16]>::try_from(data).ok()?).to_string()),
-            PTR | CNAME => found.push(name_at(answer, at + 10)?.0),
-            _ => {}
-        }
-        at += 10 + length;
-    }
-    Some(found)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn answer(code: u8) -> Vec<u8> {
-        let mut answer = question("example.org", None);
-        answer[2] |= 0x80;
-        answer[3] = code;
-        answer[7] = 1;
-        answer.extend([192, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 192, 0, 2, 1]);
-        answer
+    fn response(code: u8) -> Vec<u8> {
+        let mut response = build_query("example.org", None).expect("a valid name");
+        response[2] |= 0x80;
+        response[3] = code;
+        response[7] = 1;
+        response.extend([192, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 192, 0, 2, 1]);
+        response
     }
 
     #[test]
     fn an_answer_is_compared_with_what_is_expected() {
-        assert_eq!(judge(&answer(0), "example.org", Some("192.0.2.1")), Ok(()));
-        assert_eq!(judge(&answer(0), "example.org", None), Ok(()));
-        assert_eq!(judge(&answer(0), "example.org", Some(r"^192\.0\.2\.")), Ok(()));
-        assert!(judge(&answer(0), "example.org", Some("192.0.2.10")).is_err());
-        let wrong = judge(&answer(0), "example.org", Some("192.0.2.9"));
-        assert_eq!(wrong, Err("it resolves example.org to 192.0.2.1".into()));
-        assert!(judge(&answer(2), "example.org", None).is_err());
+        assert_eq!(evaluate(&response(0), "example.org", Some("192.0.2.1")), Ok(()));
+        assert_eq!(evaluate(&response(0), "example.org", None), Ok(()));
+        assert_eq!(evaluate(&response(0), "example.org", Some(r"^192\.0\.2\.")), Ok(()));
+        assert!(evaluate(&response(0), "example.org", Some("192.0.2.10")).is_err());
+        let wrong = evaluate(&response(0), "example.org", Some("192.0.2.9"));
+        assert_eq!(wrong, Err("the server resolves example.org to 192.0.2.1".into()));
+        assert!(evaluate(&response(2), "example.org", None).is_err());
     }
 
     /// Harm: one hostile datagram ends the director.
     #[test]
     fn answers_that_are_cut_or_refer_to_themselves_are_read_to_no_end() {
-        let whole = answer(0);
+        let whole = response(0);
         for length in 0..whole.len() {
-            assert!(judge(&whole[..length], "example.org", Some("192.0.2.1")).is_err(), "{length}");
+            assert!(evaluate(&whole[..length], "example.org", Some("192.0.2.1")).is_err(), "{length}");
         }
         let mut circle = whole;
         circle[12..14].copy_from_slice(&[192, 12]);
-        assert_eq!(records(&circle), None);
+        assert!(evaluate(&circle, "example.org", Some("192.0.2.1")).is_err());
     }
 
     #[test]
     fn an_address_is_asked_for_its_name() {
-        let text = String::from_utf8_lossy(&question("192.0.2.1", None)).into_owned();
+        let text = String::from_utf8_lossy(&build_query("192.0.2.1", None).expect("a valid name")).into_owned();
         assert!(text.contains("\u{1}1\u{1}2\u{1}0\u{3}192\u{7}in-addr\u{4}arpa"), "{text:?}");
     }
 }

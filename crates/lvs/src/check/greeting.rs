@@ -1,6 +1,6 @@
 //! Servers that are known by their first words.
 
-use super::{Verdict, matches, mysql, plain, read_until};
+use super::{Verdict, mysql, plain, read_until};
 use hearth_director::balance::Protocol;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -15,11 +15,9 @@ struct Talk {
 /// None: there is more to say.
 fn talk(protocol: Protocol) -> Option<Talk> {
     let (hello, good, bye): (&[u8], &[&[u8]], &[u8]) = match protocol {
-        Protocol::Smtp => (b"", &[b"220"], b"QUIT\r\n"),
-        Protocol::Ftp => (b"", &[b"220"], b"QUIT\r\n"),
+        Protocol::Smtp | Protocol::Ftp | Protocol::Nntp => (b"", &[b"2"], b"QUIT\r\n"),
         Protocol::Pop => (b"", &[b"+OK"], b"QUIT\r\n"),
         Protocol::Imap => (b"", &[b"* OK", b"* PREAUTH"], b"a LOGOUT\r\n"),
-        Protocol::Nntp => (b"", &[b"200", b"201"], b"QUIT\r\n"),
         Protocol::Ssh => (b"", &[b"SSH-"], b""),
         // Asks for encryption by Kerberos (protocol 3, GSSENCRequest): one letter says yes or no, and nothing is logged, as of
         // an end after an offer of TLS. Before release 12 it is an error.
@@ -37,7 +35,9 @@ pub(super) async fn listen(mut stream: TcpStream, protocol: Protocol) -> Verdict
     let Some(Talk { hello, good, bye }) = talk(protocol) else { return mysql::log_in(stream).await };
     stream.write_all(hello).await.map_err(|error| plain(&error))?;
     let longest = good.iter().map(|word| word.len()).max().unwrap_or_default();
-    let is_good = |answer: &[u8]| good.iter().any(|word| answer.starts_with(word));
+    let is_good = |answer: &[u8]| {
+        good.iter().any(|word| answer.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word)))
+    };
     let answer = read_until(&mut stream, |so_far| is_good(so_far) || so_far.len() >= longest);
     let answer = answer.await.map_err(|error| plain(&error))?;
     if is_good(&answer) {
@@ -51,19 +51,4 @@ pub(super) async fn listen(mut stream: TcpStream, protocol: Protocol) -> Verdict
     let said = String::from_utf8_lossy(&answer).into_owned();
     let said: String = said.chars().filter(|letter| !letter.is_control()).take(60).collect();
     Err(format!("it does not greet as {protocol}: {said}"))
-}
-
-/// Sends a text and looks for a pattern in what comes.
-pub(super) async fn answers(mut stream: TcpStream, send: &str, pattern: Option<&str>) -> Verdict {
-    stream.write_all(send.as_bytes()).await.map_err(|error| plain(&error))?;
-    let is_there = |so_far: &[u8]| match pattern {
-        Some(pattern) => matches(so_far, pattern).is_ok(),
-        None => !so_far.is_empty(),
-    };
-    let answer = read_until(&mut stream, is_there).await.map_err(|error| plain(&error))?;
-    match pattern {
-        Some(pattern) => matches(&answer, pattern),
-        None if answer.is_empty() => Err("it ended the connection".into()),
-        None => Ok(()),
-    }
 }

@@ -7,13 +7,15 @@ mod http;
 mod mysql;
 mod pattern;
 mod ping;
-mod tls;
+mod text;
+mod udp;
 
 use hearth_agents::cancel::Cancel;
+use hearth_agents::http::tls;
 use hearth_agents::process::{self, Ending, Invocation};
 use hearth_director::balance::{Check, Http, Question};
 use nix::ifaddrs::getifaddrs;
-use pattern::matches;
+use pattern::Pattern;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -55,27 +57,37 @@ impl Checker {
             Question::Off => Err("switched off in the file".into()),
             Question::Ping => ping::ask(check.ip, pace.connect).await,
             Question::Datagram => self.datagram(check).await,
-            Question::Dns { name, expect, over_tcp: false } => {
-                dns::over_udp(self.source(check.ip), check, name, expect.as_deref()).await
+            Question::Dns { name, expect, over_tcp: false } => self.dns_over_udp(check, name, expect.as_deref()).await,
+            Question::Text { send, pattern, over_tcp: false } => {
+                let pattern = Pattern::new(pattern.as_deref().unwrap_or_default())?;
+                let accept = |datagram: &[u8]| text::check_datagram(datagram, &pattern);
+                udp::exchange(&self.connect_udp(check).await?, send.as_bytes(), pace.answer, accept).await.map(drop)
             }
             Question::Command { program, arguments } => {
                 command(program, arguments, pace.connect.max(pace.answer)).await
             }
             Question::Http(page) => self.page(check, page).await,
-            _ => {
-                let stream = self.connect(check, check.port).await?;
-                let answer = timeout(pace.answer, talk(stream, check)).await;
-                answer.unwrap_or_else(|_| Err(format!("no answer within {}", span(pace.answer))))
-            }
+            _ => within(pace.answer, talk(self.connect(check, check.port).await?, check)).await,
         }
+    }
+
+    /// Queries a name server over UDP, and again over TCP if the expected record may have been cut off.
+    async fn dns_over_udp(&self, check: &Check, name: &str, expect: Option<&str>) -> Verdict {
+        let (socket, query) = (self.connect_udp(check).await?, dns::build_query(name, expect)?);
+        let response = udp::exchange(&socket, &query, check.pace.answer, dns::check_header).await?;
+        let verdict = dns::evaluate(&response, name, expect);
+        if verdict.is_ok() || !dns::is_truncated(&response) {
+            return verdict;
+        }
+        within(check.pace.answer, dns::over_tcp(self.connect(check, check.port).await?, name, expect)).await
     }
 
     /// A page, also where the first answers only say where it is.
     async fn page(&self, check: &Check, page: &Http) -> Verdict {
         let (mut page, mut port) = (page.clone(), check.port);
-        for _ in 0..REDIRECTS_MAX {
+        for _ in 0..=REDIRECTS_MAX {
             let (stream, to) = (self.connect(check, port).await?, SocketAddr::new(check.ip, port));
-            match http::ask(stream, &page, to, check.pace.answer).await? {
+            match within(check.pace.answer, http::fetch(stream, &page, to)).await? {
                 None => return Ok(()),
                 Some(next) => (page, port) = next,
             }
@@ -118,16 +130,17 @@ impl Checker {
         all.iter().find(|(name, ip)| name == interface && own(ip)).map(|(_, ip)| *ip)
     }
 
+    async fn connect_udp(&self, check: &Check) -> Result<tokio::net::UdpSocket, String> {
+        let source = self.source(check.ip).map_or_else(|| any(check.ip), |ip| SocketAddr::new(ip, 0));
+        let socket = tokio::net::UdpSocket::bind(source).await.map_err(|error| plain(&error))?;
+        socket.connect((check.ip, check.port)).await.map_err(|error| plain(&error))?;
+        Ok(socket)
+    }
+
     /// UDP has no connection: a machine that lives and does not refuse the port is taken for good.
     async fn datagram(&self, check: &Check) -> Verdict {
-        let source = self.source(check.ip).map_or_else(|| any(check.ip), |ip| SocketAddr::new(ip, 0));
-        let open = async {
-            let socket = tokio::net::UdpSocket::bind(source).await?;
-            socket.connect((check.ip, check.port)).await?;
-            socket.send(&[]).await?;
-            io::Result::Ok(socket)
-        };
-        let socket = open.await.map_err(|error| plain(&error))?;
+        let socket = self.connect_udp(check).await?;
+        socket.send(&[]).await.map_err(|error| plain(&error))?;
         ping::ask(check.ip, check.pace.connect).await?;
         // What the machine said to the datagram came before its answer to the ping.
         match socket.take_error() {
@@ -135,6 +148,11 @@ impl Checker {
             _ => Ok(()),
         }
     }
+}
+
+/// Fails if `exchange` takes longer than `limit`.
+async fn within<T>(limit: Duration, exchange: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    timeout(limit, exchange).await.unwrap_or_else(|_| Err(format!("no answer within {}", span(limit))))
 }
 
 fn any(like: IpAddr) -> SocketAddr {
@@ -154,10 +172,10 @@ fn ip(entry: &nix::ifaddrs::InterfaceAddress) -> Option<IpAddr> {
 
 async fn talk(stream: TcpStream, check: &Check) -> Verdict {
     match &check.question {
-        Question::Tls => tls::greet(stream).await,
+        Question::Tls => tls::probe(stream).await.map_err(|error| plain(&error)),
         Question::Dns { name, expect, .. } => dns::over_tcp(stream, name, expect.as_deref()).await,
         Question::Greeting(protocol) => greeting::listen(stream, *protocol).await,
-        Question::Text { send, pattern } => greeting::answers(stream, send, pattern.as_deref()).await,
+        Question::Text { send, pattern, .. } => text::over_tcp(stream, send, pattern.as_deref()).await,
         _ => Ok(()),
     }
 }

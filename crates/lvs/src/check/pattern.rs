@@ -1,6 +1,7 @@
 //! What an answer must have: regular expressions as Perl reads them, because ldirectord is written in it.
 
 use super::Verdict;
+use hearth_agents::http::Excerpt;
 use regex_lite::{Error, Regex};
 
 /// The end, or the line end before it.
@@ -11,10 +12,45 @@ pub fn pattern_fault(pattern: &str) -> Option<String> {
     regex(pattern).err().map(|error| error.to_string())
 }
 
-/// Whether an answer has what is looked for.
-pub(super) fn matches(answer: &[u8], pattern: &str) -> Verdict {
-    let found = regex(pattern).map_err(|error| error.to_string())?.is_match(&String::from_utf8_lossy(answer));
-    if found { Ok(()) } else { Err(format!("`{pattern}` is not in its answer")) }
+/// A compiled pattern.
+pub(super) struct Pattern {
+    source: String,
+    /// `None` for plain text, which a substring search finds much faster.
+    regex: Option<Regex>,
+}
+
+impl Pattern {
+    pub(super) fn new(source: &str) -> Result<Pattern, String> {
+        let is_plain = !source.contains(|character| r"\.+*?()|[]{}^$".contains(character));
+        let regex = (!is_plain).then(|| regex(source)).transpose().map_err(|error| error.to_string())?;
+        Ok(Pattern { source: source.to_owned(), regex })
+    }
+
+    /// Returns the reason that is reported when a response does not match `source`.
+    pub(super) fn mismatch(source: &str) -> String {
+        format!("`{source}` is not in its answer")
+    }
+
+    /// Fails unless the complete response matches.
+    pub(super) fn check(&self, response: &[u8]) -> Verdict {
+        if self.is_in(response) { Ok(()) } else { Err(Pattern::mismatch(&self.source)) }
+    }
+
+    /// Returns true if the complete response matches.
+    pub(super) fn is_in(&self, response: &[u8]) -> bool {
+        self.is_match_at(&String::from_utf8_lossy(response), 0)
+    }
+
+    /// Returns true if part of a response matches. `^` and `$` do not match where the response was merely cut.
+    pub(super) fn is_in_excerpt(&self, excerpt: &Excerpt) -> bool {
+        let text = String::from_utf8_lossy(&excerpt.bytes);
+        let start = if excerpt.is_start { 0 } else { text.chars().next().map_or(0, char::len_utf8) };
+        self.is_match_at(&text, start) && (excerpt.is_end || self.is_match_at(&format!("{text}_"), start))
+    }
+
+    fn is_match_at(&self, text: &str, start: usize) -> bool {
+        self.regex.as_ref().map_or_else(|| text.contains(&self.source), |regex| regex.is_match_at(text, start))
+    }
 }
 
 /// Writes out what Perl takes for more, or for less, than the crate does.
@@ -79,7 +115,21 @@ fn is_by_line(pattern: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::matches;
+    use super::*;
+
+    fn matches(response: &[u8], pattern: &str) -> Verdict {
+        Pattern::new(pattern)?.check(response)
+    }
+
+    #[test]
+    fn anchors_do_not_match_where_a_page_was_cut() {
+        let is_in = |pattern, is_start, is_end| {
+            Pattern::new(pattern).unwrap().is_in_excerpt(&Excerpt { bytes: b"up or down".into(), is_start, is_end })
+        };
+        assert!(is_in("^up", true, false) && !is_in("^up", false, true));
+        assert!(is_in("down$", false, true) && !is_in("down$", true, false));
+        assert!(is_in("o.*n", false, false) && !is_in("down.", true, false));
+    }
 
     /// Harm: a page that is good to ldirectord put every real server out.
     #[test]

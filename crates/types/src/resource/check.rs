@@ -17,6 +17,8 @@ pub enum Check<'a> {
     Connect(Server<'a>),
     /// A web server answers with success or a redirection.
     Http {
+        /// Whether to use HTTPS.
+        tls: bool,
         /// Which.
         server: Server<'a>,
         /// What is asked of it, from the first `/` on.
@@ -78,18 +80,23 @@ impl<'a> Check<'a> {
         if args.iter().any(|arg| arg.contains(char::is_control)) {
             return Err(("it has letters that cannot be seen".to_string(), forms()));
         }
-        if let Some(url) = first.strip_prefix("http://") {
+        if let Some((scheme @ ("http" | "https"), url)) = first.split_once("://") {
+            let tls = scheme == "https";
             let (server, path) = url.find('/').map_or((url, "/"), |at| url.split_at(at));
             if server.contains('@') {
                 let way = "let a program ask: check::curl::-fsS::-K::FILE".to_string();
                 return Err(("it has a password, which status and logs would show".to_string(), way));
             }
-            let server = Server::of(server, Some(80)).ok_or_else(|| (format!("`{server}` is no server"), forms()))?;
+            let server = Server::of(server, Some(if tls { 443 } else { 80 }))
+                .ok_or_else(|| (format!("`{server}` is no server"), forms()))?;
             return match rest {
-                [] => Ok(Check::Http { server, path, text: None }),
-                [text] => {
-                    Ok(Check::Http { server, path, text: Some(text).filter(|text| !text.is_empty()).map(|it| &**it) })
-                }
+                [] => Ok(Check::Http { tls, server, path, text: None }),
+                [text] => Ok(Check::Http {
+                    tls,
+                    server,
+                    path,
+                    text: Some(text).filter(|text| !text.is_empty()).map(|it| &**it),
+                }),
                 _ => Err(("one text can be looked for in the answer".to_string(), forms())),
             };
         }
@@ -148,11 +155,12 @@ mod tests {
     fn the_shortest_forms_are_understood() {
         let server = |host, port| format!("Server {{ host: {host:?}, port: {port} }}");
         let http = |server: String, path: &str, text: &str| {
-            Ok(format!("Http {{ server: {server}, path: {path:?}, text: {text} }}"))
+            Ok(format!("Http {{ tls: false, server: {server}, path: {path:?}, text: {text} }}"))
         };
         assert_eq!(read("http://10.0.0.50/health::ok"), http(server("10.0.0.50", 80), "/health", "Some(\"ok\")"));
         assert_eq!(read("http://10.0.0.50"), http(server("10.0.0.50", 80), "/", "None"));
         assert_eq!(read("http://[2001:db8::50]:8080/a::b"), http(server("2001:db8::50", 8080), "/a", "Some(\"b\")"));
+        assert!(read("https://web/").is_ok_and(|check| check.contains("tls: true") && check.contains("port: 443")));
         assert_eq!(read("10.0.0.50:5432"), Ok(format!("Connect({})", server("10.0.0.50", 5432))));
         assert_eq!(read("tcp://[::1]:25"), Ok(format!("Connect({})", server("::1", 25))));
         assert_eq!(
@@ -167,7 +175,7 @@ mod tests {
     fn what_is_neither_is_refused_with_the_way_out() {
         for (text, way) in [
             ("", "check::http://"),
-            ("https://10.0.0.50/", "check::curl::-fsSk::https://10.0.0.50/"),
+            ("ftp://10.0.0.50/", "check::curl::-fsSk::ftp://10.0.0.50/"),
             ("http://", "is no server"),
             ("http://root:x@10.0.0.50/", "password"),
             ("http://10.0.0.50/::a::b", "one text"),

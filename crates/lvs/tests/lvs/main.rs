@@ -1,0 +1,4 @@
+//! Health checks against servers on the loopback interface, scans of the connection table, and kernel settings.
+
+mod checks;
+mod servers;
