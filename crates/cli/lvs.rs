@@ -130,7 +130,7 @@ fn show(run: &Path, options: &LvsOptions) -> Result<Exit, Trouble> {
         for trouble in &view.trouble {
             text += &format!("\n{}: {trouble}", view.file);
         }
-        if view.owns {
+        if view.owns || view.virtual_servers.is_empty() {
             continue;
         }
         text += &format!("\n{}: another machine has its addresses; from here its real servers are:\n", view.file);
@@ -148,14 +148,19 @@ fn show(run: &Path, options: &LvsOptions) -> Result<Exit, Trouble> {
 /// Tells every director of this machine that has the server.
 pub(crate) fn weigh(run: &Path, server: &str, weight: Option<u16>) -> Result<Exit, Trouble> {
     let request = BalanceRequest::Weight { server: server.to_owned(), weight };
-    let (mut done, mut refused) = (Vec::new(), Vec::new());
+    let (mut done, mut refused, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
     for (name, answer) in ask_all(run, &request) {
         match answer {
             Ok(BalanceReply::Done { text }) => done.push(format!("{name}: {text}")),
             Ok(BalanceReply::Refused { reason }) => refused.push(reason),
             Ok(BalanceReply::View { .. }) => {}
-            Err(error) => refused.push(format!("{name}: {error}")),
+            Err(error) => unknown.push(format!("{name}: {error}")),
         }
+    }
+    if !unknown.is_empty() {
+        let text = [done, unknown].concat().join("\n");
+        return Err(Trouble::new(Exit::False, text)
+            .help("not every director confirmed the change; see `hearth lvs`, then retry"));
     }
     if done.is_empty() {
         let why =

@@ -91,7 +91,7 @@ impl Ipvs {
     /// Opens it; loads the kernel's module if that is not there yet.
     ///
     /// # Errors
-    /// The kernel has no IPVS, or this process may not use it.
+    /// [`io::ErrorKind::Unsupported`] if the kernel has no IPVS. After any other error the table may exist.
     pub fn open() -> io::Result<Ipvs> {
         let netlink = Netlink::open(SockProtocol::NetlinkGeneric, 0)?;
         let mut family = family(&netlink)?;
@@ -103,7 +103,9 @@ impl Ipvs {
                 .status();
             family = self::family(&netlink)?;
         }
-        let family = family.ok_or_else(|| io::Error::other("this kernel has no IPVS (modprobe ip_vs fails)"))?;
+        let family = family.ok_or_else(|| {
+            io::Error::new(io::ErrorKind::Unsupported, "this kernel has no IPVS (modprobe ip_vs fails)")
+        })?;
         Ok(Ipvs { netlink, family })
     }
 

@@ -6,6 +6,7 @@
 pub mod check;
 pub mod ipvs;
 pub mod real_server;
+pub mod scan;
 pub mod settings;
 pub mod sync;
 pub mod translate;

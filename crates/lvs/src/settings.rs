@@ -1,5 +1,9 @@
 //! Settings of the kernel without which a director loses connections.
 
+use hearth_net::Snapshot;
+use hearth_net::netlink::{Netlink, Received, u32_at};
+use nix::sys::socket::SockProtocol;
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
@@ -17,6 +21,46 @@ pub const TRACKING: (&str, &str, &str) = ("net/ipv4/vs/conntrack", "1", "FULLNAT
 pub const FORWARD: (&str, &str, &str) = ("net/ipv4/ip_forward", "1", "NAT passes packets on");
 /// The same for IPv6.
 pub const FORWARD6: (&str, &str, &str) = ("net/ipv6/conf/all/forwarding", "1", "NAT passes packets on");
+
+/// The origin of a route that was learned from a router advertisement (linux/rtnetlink.h).
+const RTPROT_RA: u8 = 9;
+/// The length of `struct rtmsg`.
+const ROUTE_HEADER: usize = 12;
+
+/// Returns a warning for each interface that will lose its advertised default route when IPv6 forwarding is enabled.
+/// The kernel then deletes such routes and ignores further advertisements, unless `accept_ra` is 2.
+///
+/// # Errors
+/// The routes or the settings cannot be read.
+pub fn ipv6_forwarding_warnings() -> io::Result<Vec<String>> {
+    let read = |name: &str| std::fs::read_to_string(Path::new("/proc/sys").join(name));
+    if read(FORWARD6.0)?.trim() != "0" {
+        return Ok(Vec::new());
+    }
+    let mut header = [0; ROUTE_HEADER];
+    header[0] = libc::AF_INET6 as u8;
+    let routes = Netlink::open(SockProtocol::NetlinkRoute, 0)?.dump(libc::RTM_GETROUTE, &header, |_| {})?;
+    let interfaces: BTreeSet<u32> = routes.iter().filter_map(advertised_default_interface).collect();
+    let mut warnings = Vec::new();
+    for link in Snapshot::read()?.links.into_values().filter(|link| interfaces.contains(&link.index)) {
+        // With 0, a network manager handles advertisements, and the kernel leaves its routes alone.
+        if read(&format!("net/ipv6/conf/{}/accept_ra", link.name))?.trim() == "1" {
+            warnings.push(format!(
+                "IPv6 NAT enables forwarding, which will drop the default route that {} learned from router \
+                 advertisements; set net.ipv6.conf.{}.accept_ra=2 in /etc/sysctl.d, or configure a static default route",
+                link.name,
+                link.name.replace('.', "/"),
+            ));
+        }
+    }
+    Ok(warnings)
+}
+
+/// Returns the interface index of `route` if it is a default route from a router advertisement.
+fn advertised_default_interface(route: &Received) -> Option<u32> {
+    let [_, 0, _, _, _, RTPROT_RA, ..] = route.body[..] else { return None };
+    u32_at(route.attributes(ROUTE_HEADER).find(|(kind, _)| *kind == libc::RTA_OIF)?.1, 0)
+}
 
 /// Sets it unless it is so; whether it was changed.
 ///

@@ -1,7 +1,7 @@
 //! The kernel's sync daemons: one machine tells its connections, another one keeps them until it takes over.
 //!
 //! A daemon tells a connection only when packets come. What was idle, or began while nobody listened, is told by
-//! [`tell_all`]: the same datagrams, made of the whole table.
+//! [`SyncSender`]: the same datagrams, made of the whole table.
 
 use super::ipvs::{DAEMON, Ipvs, Listed, nested, number, value};
 use hearth_director::balance::{Method, Service};
@@ -116,20 +116,37 @@ pub enum To {
     Everybody,
 }
 
-/// Tells every connection of this machine to the daemons that listen; how many there were. `table` says how packets reach the
-/// real servers.
-///
-/// # Errors
-/// The connections cannot be read, or the interface has no such address.
-pub fn tell_all(interface: Ipv4Addr, id: u8, table: &[Listed], to: To) -> io::Result<usize> {
-    let socket = Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP))?;
-    socket.set_multicast_if_v4(&interface)?;
-    socket.set_multicast_loop_v4(to == To::Everybody)?;
-    let all: Vec<Vec<u8>> = Connection::all()?.iter().filter_map(|one| one.told(table)).collect();
-    for datagram in datagrams(&all, id) {
-        socket.send_to(&datagram, &GROUP.into())?;
+/// A socket that sends connections to the backup daemons.
+pub struct SyncSender {
+    socket: Socket,
+    id: u8,
+    /// The source of each connection's forwarding method.
+    table: Vec<Listed>,
+}
+
+impl SyncSender {
+    /// Opens a socket on the interface that has the address `interface`.
+    ///
+    /// # Errors
+    /// No interface has that address.
+    pub fn open(interface: Ipv4Addr, id: u8, table: Vec<Listed>, to: To) -> io::Result<SyncSender> {
+        let socket = Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP))?;
+        socket.set_multicast_if_v4(&interface)?;
+        socket.set_multicast_loop_v4(to == To::Everybody)?;
+        Ok(SyncSender { socket, id, table })
     }
-    Ok(all.len())
+
+    /// Sends the connections whose real servers are in the table.
+    ///
+    /// # Errors
+    /// A datagram cannot be sent.
+    pub fn send(&self, connections: &[Connection]) -> io::Result<()> {
+        let encoded: Vec<Vec<u8>> = connections.iter().filter_map(|one| one.told(&self.table)).collect();
+        for datagram in datagrams(&encoded, self.id) {
+            self.socket.send_to(&datagram, &GROUP.into())?;
+        }
+        Ok(())
+    }
 }
 
 /// Version 1 of the kernel's messages: a header, and one part for each connection.
@@ -195,7 +212,7 @@ fn way(table: &[Listed], protocol: u8, to: SocketAddr, server: SocketAddr) -> Op
 }
 
 /// One line of the kernel's list.
-pub(super) struct Connection {
+pub struct Connection {
     pub(super) protocol: u8,
     pub(super) from: SocketAddr,
     pub(super) to: SocketAddr,
@@ -205,16 +222,7 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Every connection of this machine.
-    ///
-    /// # Errors
-    /// The kernel has no such list.
-    pub(super) fn all() -> io::Result<Vec<Connection>> {
-        let list = std::fs::read_to_string("/proc/net/ip_vs_conn")?;
-        Ok(list.lines().skip(1).filter_map(Connection::read).collect())
-    }
-
-    fn read(line: &str) -> Option<Connection> {
+    pub(super) fn read(line: &str) -> Option<Connection> {
         let words: Vec<&str> = line.split_whitespace().collect();
         let [name, from, from_port, to, to_port, server, server_port, state, expires, ..] = words[..] else {
             return None;

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! A new owner knows the connections, but not that they were translated: an answer that came before the client's next packet
-//! would find nobody, and the kernel would end the connection. So [`adopt`] tells its connection tracking of each of them.
+//! would find nobody, and the kernel would end the connection. So [`Adopter`] tells its connection tracking of each of them.
 
 use super::sync::Connection;
 use hearth_director::balance::{Method, Service, VirtualServer};
@@ -141,38 +141,53 @@ fn translation(rule: &mut Builder, own: IpAddr, real: IpAddr) {
     });
 }
 
-/// Tells this machine's connection tracking of every connection to `servers` that came from another director; how many there
-/// were. One that is known already stays as it is.
-///
-/// # Errors
-/// The kernel has no connection tracking over netlink.
-pub fn adopt(servers: &[VirtualServer]) -> io::Result<usize> {
-    let known = |one: &Connection| {
-        let service = if one.protocol == 17 { Service::Udp(one.to) } else { Service::Tcp(one.to) };
-        let is_it = |server: &&VirtualServer| server.service == service;
-        let server = servers.iter().find(is_it)?;
-        server.servers.iter().find(|real| real.method == Method::FullNat && real.address == one.server)
-    };
-    let all: Vec<Connection> =
-        Connection::all()?.into_iter().filter(|one| !one.is_template() && known(one).is_some()).collect();
-    if all.is_empty() {
-        return Ok(0);
-    }
-    let netlink = Netlink::open(SockProtocol::NetlinkNetFilter, 0)?;
-    for some in all.chunks(BATCH) {
-        let mut batch = Builder::default();
-        let numbers: Vec<u32> = some.iter().map(|_| netlink.sequence()).collect();
-        for (one, number) in some.iter().zip(&numbers) {
-            let family = if one.to.is_ipv4() { libc::NFPROTO_IPV4 } else { libc::NFPROTO_IPV6 };
-            let header = [family as u8, 0, 0, 0];
-            batch.message(TRACKING, REQUEST | ACK | CREATE, *number, &header, |message| tracked(message, one));
+/// A netlink socket that adds the FULLNAT connections of the previous owner to this node's connection tracking.
+pub struct Adopter {
+    netlink: Netlink,
+    /// Each virtual server with each of its FULLNAT real servers.
+    translated: BTreeSet<(Service, SocketAddr)>,
+}
+
+impl Adopter {
+    /// Returns `None` if no real server uses FULLNAT.
+    ///
+    /// # Errors
+    /// The socket cannot be opened.
+    pub fn new(servers: &[VirtualServer]) -> io::Result<Option<Adopter>> {
+        let reals = servers.iter().flat_map(|server| server.servers.iter().map(|real| (server.service, real)));
+        let translated = reals.filter(|(_, real)| real.method == Method::FullNat);
+        let translated: BTreeSet<_> = translated.map(|(service, real)| (service, real.address)).collect();
+        if translated.is_empty() {
+            return Ok(None);
         }
-        match netlink.commit(batch.bytes(), numbers[0], numbers[numbers.len() - 1]) {
-            Err(refusal) if refusal.error.raw_os_error() != Some(libc::EEXIST) => return Err(refusal.error),
-            _ => {}
-        }
+        Ok(Some(Adopter { netlink: Netlink::open(SockProtocol::NetlinkNetFilter, 0)?, translated }))
     }
-    Ok(all.len())
+
+    /// Adds the FULLNAT connections among `connections`. An entry that already exists is left unchanged.
+    ///
+    /// # Errors
+    /// The kernel has no connection tracking over netlink.
+    pub fn adopt(&self, connections: &[Connection]) -> io::Result<()> {
+        let is_translated = |one: &&Connection| {
+            let service = if one.protocol == 17 { Service::Udp(one.to) } else { Service::Tcp(one.to) };
+            !one.is_template() && self.translated.contains(&(service, one.server))
+        };
+        let all: Vec<&Connection> = connections.iter().filter(is_translated).collect();
+        for some in all.chunks(BATCH) {
+            let mut batch = Builder::default();
+            let numbers: Vec<u32> = some.iter().map(|_| self.netlink.sequence()).collect();
+            for (one, number) in some.iter().zip(&numbers) {
+                let family = if one.to.is_ipv4() { libc::NFPROTO_IPV4 } else { libc::NFPROTO_IPV6 };
+                let header = [family as u8, 0, 0, 0];
+                batch.message(TRACKING, REQUEST | ACK | CREATE, *number, &header, |message| tracked(message, one));
+            }
+            match self.netlink.commit(batch.bytes(), numbers[0], numbers[numbers.len() - 1]) {
+                Err(refusal) if refusal.error.raw_os_error() != Some(libc::EEXIST) => return Err(refusal.error),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
 }
 
 /// A connection as it was before its source was translated, and that translation: the kernel makes the rest of it.

@@ -1,17 +1,17 @@
 //! The other side: asks a director, and starts one where none runs.
 
-use super::place::Place;
+use super::place::{ListenerGuard, Place};
 use crate::daemon::Folders;
 use hearth_agents::balance::BalanceOps;
 use hearth_agents::runner::AddressFuture;
 use hearth_control::{BalanceReply, BalanceRequest, BalanceView};
-use hearth_director::Role;
 use hearth_lvs::{Daemon, Ipvs};
 use hearth_types::{NodeName, OpAction, OpOutcome, OpRequest, ResourceSpec};
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader, ErrorKind, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 /// The resource that runs the kernel's sync daemons, as in old files.
@@ -85,15 +85,16 @@ impl Directors {
         Err(io::Error::other("its director does not listen; the log says why"))
     }
 
-    fn balance(&self, action: OpAction, name: &str) -> OpOutcome {
+    /// Runs one operation. `caller` is dropped when the operation is cancelled or times out.
+    fn balance(&self, action: OpAction, name: &str, caller: &Weak<()>) -> OpOutcome {
         let place = Place::new(&self.run, name);
         let is_gone = UnixStream::connect(place.socket()).is_err();
-        if action == OpAction::Stop && is_gone && place.role() != Some(Role::Own) {
+        if action == OpAction::Stop && is_gone && !place.may_be_active() {
             return OpOutcome::Ok;
         }
         if action == OpAction::Probe && is_gone {
             // It looks at real servers from now on. What the one before it was told stands in the kernel still.
-            let runs = place.role() == Some(Role::Own);
+            let runs = place.may_be_active();
             return match self.begin(name) {
                 Ok(_) if runs => OpOutcome::Ok,
                 Ok(_) => OpOutcome::NotRunning,
@@ -106,10 +107,19 @@ impl Directors {
             OpAction::Probe | OpAction::Monitor => BalanceRequest::View,
             _ => return OpOutcome::Ok,
         };
-        match self.reach(name).and_then(|stream| ask_on(stream, &request, ANSWER)) {
+        let stream = self.reach(name);
+        // An abandoned start must not take effect after the stop that follows it.
+        if action == OpAction::Start && caller.strong_count() == 0 {
+            return OpOutcome::Cancelled;
+        }
+        match stream.and_then(|stream| ask_on(stream, &request, ANSWER)) {
             Ok(BalanceReply::Done { .. }) => OpOutcome::Ok,
-            Ok(BalanceReply::View { view }) if view.owns => OpOutcome::Ok,
-            Ok(BalanceReply::View { .. }) => OpOutcome::NotRunning,
+            Ok(BalanceReply::View { view }) if !view.owns => OpOutcome::NotRunning,
+            // Its virtual servers are installed, but it could not read its file and is checking nothing.
+            Ok(BalanceReply::View { view }) if view.virtual_servers.is_empty() && !view.trouble.is_empty() => {
+                OpOutcome::Failed { code: None, message: view.trouble.join("; ") }
+            }
+            Ok(BalanceReply::View { .. }) => OpOutcome::Ok,
             Ok(BalanceReply::Refused { reason }) => OpOutcome::Failed { code: None, message: reason },
             Err(error) => OpOutcome::Failed { code: None, message: error.to_string() },
         }
@@ -118,15 +128,19 @@ impl Directors {
 
 impl BalanceOps for Directors {
     fn is_one(&self, resource: &ResourceSpec) -> bool {
-        super::is_kept(&self.config, resource)
+        // An active director must still be stopped after its file has been deleted.
+        let is_active = super::file_of(resource).is_some_and(|name| Place::new(&self.run, &name).may_be_active());
+        is_active || super::is_kept(&self.config, resource)
     }
 
     fn run<'a>(&'a self, request: &'a OpRequest) -> AddressFuture<'a> {
         let (this, action, resource) = (self.clone(), request.action, request.resource.clone());
         Box::pin(async move {
+            let waiting = Arc::new(());
+            let caller = Arc::downgrade(&waiting);
             let work = tokio::task::spawn_blocking(move || match super::file_of(&resource) {
-                Some(name) => this.balance(action, &name),
-                None => swap(action, &resource.args),
+                Some(name) => this.balance(action, &name, &caller),
+                None => swap(&this.run, action, &resource.args),
             });
             work.await.unwrap_or(OpOutcome::Cancelled)
         })
@@ -140,10 +154,12 @@ pub(super) fn daemon_of(args: &[String], is_master: bool) -> Daemon {
 }
 
 /// The owner tells connections, the other machines listen.
-fn swap(action: OpAction, args: &[String]) -> OpOutcome {
+fn swap(run: &Path, action: OpAction, args: &[String]) -> OpOutcome {
     let turn = |is_master: bool| -> io::Result<OpOutcome> {
         let ipvs = Ipvs::open()?;
-        ipvs.end_daemon(!is_master)?;
+        if !(is_master && ListenerGuard::is_held(run)) {
+            ipvs.end_daemon(!is_master)?;
+        }
         ipvs.run_daemon(&daemon_of(args, is_master))?;
         Ok(OpOutcome::Ok)
     };
@@ -154,12 +170,15 @@ fn swap(action: OpAction, args: &[String]) -> OpOutcome {
     let result = match action {
         OpAction::Start => turn(true),
         OpAction::Stop => turn(false),
-        // Where there is no IPVS, nothing runs in it.
-        OpAction::Probe => look().or(Ok(OpOutcome::NotRunning)),
-        OpAction::Monitor => look(),
+        OpAction::Probe | OpAction::Monitor => look(),
         _ => Ok(OpOutcome::Ok),
     };
-    result.unwrap_or_else(|error| OpOutcome::Failed { code: None, message: error.to_string() })
+    result.unwrap_or_else(|error| match (action, error.kind()) {
+        // Nothing runs in a kernel without IPVS. After any other error the state is unknown.
+        (OpAction::Probe, ErrorKind::Unsupported) => OpOutcome::NotRunning,
+        (OpAction::Stop, ErrorKind::Unsupported) => OpOutcome::Ok,
+        _ => OpOutcome::Failed { code: None, message: error.to_string() },
+    })
 }
 
 fn ask_on(mut stream: UnixStream, request: &BalanceRequest, within: Duration) -> io::Result<BalanceReply> {
@@ -167,28 +186,47 @@ fn ask_on(mut stream: UnixStream, request: &BalanceRequest, within: Duration) ->
     let line = serde_json::to_string(request)? + "\n";
     stream.write_all(line.as_bytes())?;
     let mut answer = String::new();
-    BufReader::new(stream).read_line(&mut answer)?;
-    Ok(serde_json::from_str(&answer)?)
+    match BufReader::new(stream).read_line(&mut answer) {
+        Ok(0) => Err(io::Error::other("the director exited without responding")),
+        Ok(_) => Ok(serde_json::from_str(&answer)?),
+        Err(error) if error.kind() == ErrorKind::WouldBlock => {
+            Err(io::Error::other(format!("the director did not respond within {} s", within.as_secs())))
+        }
+        Err(error) => Err(error),
+    }
 }
 
-/// Asks every director of this machine that runs; with the name of its file.
+/// Sends a request to every director of this node that is running or may be active. Returns each file name with its reply.
 pub fn ask_all(run: &Path, request: &BalanceRequest) -> Vec<(String, io::Result<BalanceReply>)> {
     ask_each(run, request, ANSWER)
 }
 
 fn ask_each(run: &Path, request: &BalanceRequest, within: Duration) -> Vec<(String, io::Result<BalanceReply>)> {
     let ask = |place: Place| {
-        let stream = UnixStream::connect(place.socket()).ok()?;
-        Some((place.name().to_owned(), ask_on(stream, request, within)))
+        let reply = match UnixStream::connect(place.socket()) {
+            Ok(stream) => ask_on(stream, request, within),
+            Err(error) if !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => {
+                Err(io::Error::other(format!("cannot connect to the director: {error}")))
+            }
+            Err(_) if place.may_be_active() => Err(io::Error::other("the director process is not running")),
+            Err(_) => return None,
+        };
+        Some((place.name().to_owned(), reply))
     };
     Place::all(run).into_iter().filter_map(ask).collect()
 }
 
-/// What all directors of this machine know. One that hangs is left out: whoever looks at a status does not wait for it.
+/// Returns the state of every director of this node. A director that does not respond promptly is listed with the error
+/// and without virtual servers.
 pub fn views(run: &Path) -> Vec<BalanceView> {
-    let view = |(_, answer)| match answer {
+    let view = |(file, reply): (String, io::Result<BalanceReply>)| match reply {
         Ok(BalanceReply::View { view }) => Some(view),
-        _ => None,
+        Ok(_) => None,
+        Err(error) => {
+            let owns = Place::new(run, &file).may_be_active();
+            let trouble = vec![format!("{error}; the state of the real servers is unknown")];
+            Some(BalanceView { file, owns, trouble, ..BalanceView::default() })
+        }
     };
     ask_each(run, &BalanceRequest::View, VIEW).into_iter().filter_map(view).collect()
 }

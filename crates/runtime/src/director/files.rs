@@ -191,6 +191,7 @@ pub fn of_group(group: &GroupSpec, balancer: &Balancer, machine: &dyn Environmen
     for ip in ips.iter().filter(|ip| !own.contains(ip) && !machine.is_local_address(**ip)) {
         told.push(format!("{ip} is in no resource of its line: write {ip} there, or nobody answers"));
     }
+    told.extend(super::kernel::forwarding_warnings(&balancer.servers));
     let reals = || balancer.servers.iter().flat_map(|server| &server.servers);
     let nat = reals().any(|real| real.method == hearth_director::balance::Method::Nat);
     if nat && own.len() < 2 {

@@ -1,11 +1,11 @@
 //! What a director does to the kernel: its table, its sync daemons and its settings.
 
 use super::client::{SYNC, daemon_of};
-use super::place::Place;
+use super::place::{ListenerGuard, Place};
 use hearth_config::{Config, Medium};
-use hearth_director::balance::{Change, Method, VirtualServer};
+use hearth_director::balance::{Change, VirtualServer};
 use hearth_director::{Role, Table};
-use hearth_lvs::sync::{self, To};
+use hearth_lvs::sync::{SyncSender, To};
 use hearth_lvs::{Daemon, Ipvs, settings, translate};
 use nix::ifaddrs::getifaddrs;
 use std::collections::BTreeSet;
@@ -40,14 +40,27 @@ pub(super) fn table(ipvs: &Ipvs) -> io::Result<Table> {
 
 /// Sets what a director of these virtual servers needs; what cannot be set is returned, a sentence each.
 pub(super) fn ready(servers: &[VirtualServer]) -> Vec<String> {
-    let translates = |is_ipv6: bool| {
-        let mut all = servers.iter().filter(|server| server.service.is_ipv6() == is_ipv6);
-        all.any(|server| server.servers.iter().any(|real| matches!(real.method, Method::Nat | Method::FullNat)))
-    };
+    let mut warnings = forwarding_warnings(servers);
     let mut needed = settings::NEEDED.to_vec();
-    needed.extend(translates(false).then_some(settings::FORWARD));
-    needed.extend(translates(true).then_some(settings::FORWARD6));
-    set(needed)
+    needed.extend(needs_forwarding(servers, false).then_some(settings::FORWARD));
+    needed.extend(needs_forwarding(servers, true).then_some(settings::FORWARD6));
+    warnings.extend(set(needed));
+    warnings
+}
+
+/// Returns true if a real server or fallback of the given address family uses NAT.
+fn needs_forwarding(servers: &[VirtualServer], is_ipv6: bool) -> bool {
+    let mut all = servers.iter().filter(|server| server.service.is_ipv6() == is_ipv6);
+    all.any(|server| server.servers.iter().chain(&server.fallback).any(|real| real.method.maps_ports()))
+}
+
+/// Returns a warning for each default route that this node will lose when it starts these virtual servers.
+pub(super) fn forwarding_warnings(servers: &[VirtualServer]) -> Vec<String> {
+    if !needs_forwarding(servers, true) {
+        return Vec::new();
+    }
+    let unknown = |error| vec![format!("cannot determine whether IPv6 forwarding will drop a default route: {error}")];
+    settings::ipv6_forwarding_warnings().unwrap_or_else(unknown)
 }
 
 /// The same for a machine that only hears of connections.
@@ -68,19 +81,18 @@ fn set(needed: Vec<(&str, &str, &str)>) -> Vec<String> {
     needed.into_iter().filter_map(set).collect()
 }
 
-/// Ties the connections that came from another machine to the virtual servers that have entered the table since: else nobody
-/// counts them, and nobody ends them when their server dies. Both daemons run afterwards: the one that listens needs a moment.
-pub(super) fn tie(ipvs: &Ipvs, sync: &Daemon) -> io::Result<usize> {
+/// Starts both sync daemons and returns a sender that also reaches this node's own backup daemon.
+pub(super) fn loopback_sender(ipvs: &Ipvs, sync: &Daemon) -> io::Result<Option<SyncSender>> {
     ipvs.run_daemon(&Daemon { is_master: false, ..sync.clone() })?;
     ipvs.run_daemon(&Daemon { is_master: true, ..sync.clone() })?;
-    tell_all(ipvs, sync, To::Everybody)
+    sender(ipvs, sync, To::Everybody)
 }
 
 /// Runs the sync daemons that this machine needs: one that tells where it owns anything, one that listens where it watches.
 pub(super) fn run_daemons(ipvs: &Ipvs, run: &Path, sync: &Daemon) -> io::Result<()> {
     let roles: Vec<Role> = Place::all(run).iter().filter_map(Place::role).collect();
     for (is_master, role) in [(true, Role::Own), (false, Role::Watch)] {
-        match roles.contains(&role) {
+        match roles.contains(&role) || (!is_master && ListenerGuard::is_held(run)) {
             true => ipvs.run_daemon(&Daemon { is_master, ..sync.clone() })?,
             false => ipvs.end_daemon(is_master)?,
         }
@@ -88,24 +100,22 @@ pub(super) fn run_daemons(ipvs: &Ipvs, run: &Path, sync: &Daemon) -> io::Result<
     Ok(())
 }
 
-/// Tells every connection of this machine: what was idle, or began while the other ones were away.
-pub(super) fn tell_all(ipvs: &Ipvs, sync: &Daemon, to: To) -> io::Result<usize> {
+/// Returns a sender for the sync interface, or `None` if that interface has no IPv4 address.
+pub(super) fn sender(ipvs: &Ipvs, sync: &Daemon, to: To) -> io::Result<Option<SyncSender>> {
     let own = getifaddrs()?.filter(|one| one.interface_name == sync.interface);
     let four = own.filter_map(|one| Some(one.address?.as_sockaddr_in()?.ip()));
     let address: Option<Ipv4Addr> = four.into_iter().next();
-    let Some(address) = address else { return Ok(0) };
-    sync::tell_all(address, sync.id, &ipvs.table()?, to)
+    address.map(|address| SyncSender::open(address, sync.id, ipvs.table()?, to)).transpose()
 }
 
 /// Addresses of this machine.
-pub(super) fn addresses() -> BTreeSet<IpAddr> {
-    let all = getifaddrs().into_iter().flatten();
-    all.filter_map(|one| {
+pub(super) fn addresses() -> io::Result<BTreeSet<IpAddr>> {
+    let all = getifaddrs()?.filter_map(|one| {
         let address = one.address?;
         let four = address.as_sockaddr_in().map(|four| IpAddr::V4(four.ip()));
         four.or_else(|| address.as_sockaddr_in6().map(|six| IpAddr::V6(six.ip())))
-    })
-    .collect()
+    });
+    Ok(all.collect())
 }
 
 /// One phrase for a change that the kernel refused.

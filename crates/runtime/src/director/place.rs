@@ -1,7 +1,9 @@
 //! Files of one director in the run folder: its socket, its lock, and what it is to its virtual servers.
 
 use hearth_director::Role;
+use hearth_director::balance::Service;
 use nix::fcntl::{Flock, FlockArg};
+use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -63,6 +65,27 @@ impl Place {
         }
     }
 
+    /// Returns true unless it is certain that this director has no virtual servers in the kernel's table.
+    pub(crate) fn may_be_active(&self) -> bool {
+        match std::fs::read_to_string(self.file("role")) {
+            Ok(role) => role.trim() != "watch",
+            Err(error) => error.kind() != io::ErrorKind::NotFound,
+        }
+    }
+
+    /// Returns the services that the previous process left in the kernel's table, as far as they were saved.
+    pub(crate) fn load_services(&self) -> BTreeSet<Service> {
+        let text = std::fs::read_to_string(self.file("services")).unwrap_or_default();
+        text.lines().filter_map(|line| line.parse().ok()).collect()
+    }
+
+    /// Saves the installed services, one per line, so that the next process can remove them even if the file has changed.
+    pub(crate) fn save_services(&self, services: &BTreeSet<Service>) -> io::Result<()> {
+        let fresh = self.file("new");
+        std::fs::write(&fresh, services.iter().map(|service| format!("{service}\n")).collect::<String>())?;
+        std::fs::rename(fresh, self.file("services"))
+    }
+
     /// Notes it for the next process. The folder is in memory: a new boot begins without it, as the kernel's table does.
     ///
     /// # Errors
@@ -71,5 +94,24 @@ impl Place {
         let fresh = self.file("new");
         std::fs::write(&fresh, if role == Role::Own { "own\n" } else { "watch\n" })?;
         std::fs::rename(fresh, self.file("role"))
+    }
+}
+
+/// A shared lock that keeps the kernel's backup sync daemon running on an owner. All directors of a node and
+/// `LVSSyncDaemonSwap` control that one daemon, and a takeover scan needs it until the end.
+pub(super) struct ListenerGuard {
+    _lock: Flock<File>,
+}
+
+impl ListenerGuard {
+    pub(super) fn acquire(run: &Path) -> io::Result<ListenerGuard> {
+        let lock = Flock::lock(File::open(run.join("director"))?, FlockArg::LockShared).map_err(|(_, errno)| errno)?;
+        Ok(ListenerGuard { _lock: lock })
+    }
+
+    /// Returns true if a director of this node holds a guard.
+    pub(super) fn is_held(run: &Path) -> bool {
+        let directory = File::open(run.join("director"));
+        directory.is_ok_and(|directory| Flock::lock(directory, FlockArg::LockExclusiveNonblock).is_err())
     }
 }

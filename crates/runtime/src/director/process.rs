@@ -1,6 +1,8 @@
 //! The loop of one director.
 
+mod connections;
 mod people;
+mod role;
 
 use super::files::{Read, read};
 use super::kernel;
@@ -11,11 +13,11 @@ use super::socket;
 use super::wire::{Said, Wire};
 use crate::clock;
 use crate::daemon::{Folders, scripts};
+use connections::Scans;
 use hearth_config::Config;
-use hearth_director::balance::{Agent, Change, Load, VirtualServer};
+use hearth_director::balance::{Agent, Load, Service, VirtualServer};
 use hearth_director::{CheckId, Director, Input, Orders, Output, Role};
 use hearth_lvs::check::{Verdict, command};
-use hearth_lvs::sync::To;
 use hearth_lvs::translate::{self, Pairs};
 use hearth_lvs::{Checker, Daemon, Ipvs};
 use hearth_types::Timestamp;
@@ -32,10 +34,8 @@ use tokio::sync::mpsc;
 
 /// Between two looks at files, addresses and what people put into folders.
 const TICK: Duration = Duration::from_secs(1);
-/// So many ticks between two looks at the kernel's table, and between two times that all connections are told.
+/// So many ticks between two looks at the kernel's table.
 const TABLE_TICKS: u64 = 10;
-/// How long a new owner hears its own connections.
-const TYING: Duration = Duration::from_millis(500);
 /// An address that is away for so long has left this machine.
 const GONE: Duration = Duration::from_secs(3);
 /// A watcher whose daemon is gone for so long is not needed any more.
@@ -61,8 +61,11 @@ struct Process {
     sync: Option<Daemon>,
     /// What it was told to be last; none: nothing yet.
     told: Option<Role>,
-    /// Until then it hears of its own connections, too.
-    listens_until: Option<Timestamp>,
+    /// Whether its virtual servers may be in the kernel's table.
+    is_active: bool,
+    /// The services that this director has added to the kernel's table and not removed.
+    installed: BTreeSet<Service>,
+    scans: Scans,
     /// People's orders, and those that lie in the folder for maintenance.
     orders: Orders,
     maintained: Orders,
@@ -114,6 +117,7 @@ pub(super) async fn serve(folders: Folders, name: &str, place: Place, config: Op
             Some((id, verdict)) = ends.recv() => process.input(Input::CheckEnded(id, verdict)),
             Some(said) = hosts.recv() => process.hear(said),
             Some((server, agent, load)) = loads.recv() => process.heard(server, agent, load),
+            result = process.scans.finished() => process.on_scan_finished(result),
             () = tokio::time::sleep(due.unwrap_or(TICK)) => process.input(Input::Deadline),
             _ = hangup.recv() => drop(process.reload().await),
             _ = terminate.recv() => break,
@@ -141,6 +145,7 @@ impl Process {
     ) -> Process {
         let now = clock::now();
         let maintenance = Maintenance::new(&folders.config);
+        let (is_active, installed) = (place.may_be_active(), place.load_services());
         Process {
             folders,
             name: name.to_owned(),
@@ -154,7 +159,9 @@ impl Process {
             ipvs: None,
             sync,
             told: None,
-            listens_until: None,
+            is_active,
+            installed,
+            scans: Scans::default(),
             orders: Orders::new(),
             maintained: Orders::new(),
             maintenance,
@@ -175,11 +182,8 @@ impl Process {
     fn begin(&mut self) {
         self.orders = self.saved_orders();
         self.input(Input::Ordered(self.orders.clone()));
-        if self.place.role() == Some(Role::Own) {
-            if let Err(why) = self.become_(Role::Own) {
-                tracing::error!("{}: {why}", self.name);
-            }
-            return;
+        if self.is_active {
+            return self.resume();
         }
         if let Err(error) = self.place.note(Role::Watch) {
             tracing::warn!("the run folder cannot be written: {error}");
@@ -188,8 +192,19 @@ impl Process {
             Ok(ipvs) => self.ipvs = Some(ipvs),
             Err(error) => tracing::warn!("{}: this machine cannot serve it: {error}", self.name),
         }
+        kernel::forwarding_warnings(self.director.servers()).iter().for_each(|why| tracing::warn!("{why}"));
         self.get_ready_to_hear();
         self.run_daemons();
+    }
+
+    /// Takes over the virtual servers of the previous process, unless a start or stop command has arrived since.
+    fn resume(&mut self) {
+        if self.told.is_none()
+            && self.is_active
+            && let Err(why) = self.install()
+        {
+            tracing::error!("{}: {why}", self.name);
+        }
     }
 
     async fn read_files(&self) -> Read {
@@ -220,7 +235,9 @@ impl Process {
         }
         self.input(Input::Reconfigured(balancer.servers));
         self.get_ready_to_hear();
-        self.translate();
+        if self.translate() && !self.translated.is_empty() {
+            self.start_takeover_scan();
+        }
         Ok(text)
     }
 
@@ -229,6 +246,7 @@ impl Process {
         let result = self.take(found, false);
         if let Ok(text) = &result {
             tracing::info!("read again: {text}");
+            self.resume();
         }
         result
     }
@@ -255,29 +273,19 @@ impl Process {
         }
     }
 
-    fn change(&mut self, changes: &[Change]) {
-        let Some(ipvs) = &self.ipvs else { return };
-        self.refused = ipvs.change(changes).err().map(|(change, error)| kernel::refusal(&change, &error));
-        if let Some(why) = &self.refused {
-            tracing::error!("{why}");
-        }
-    }
-
-    /// Rules by which clients of FULLNAT get the virtual address, and the connections that had it before.
-    fn translate(&mut self) {
+    /// Updates the rules that give FULLNAT clients the virtual address. Returns true if they have changed.
+    fn translate(&mut self) -> bool {
         let is_owner = self.director.role() == Role::Own;
         let wanted = if is_owner { translate::pairs(self.director.servers()) } else { Pairs::new() };
         if wanted == self.translated {
-            return;
+            return false;
         }
-        let done = translate::set(self.place.name(), &wanted).and_then(|()| match is_owner {
-            true => translate::adopt(self.director.servers()),
-            false => Ok(0),
-        });
-        match done {
-            Ok(_) => self.translated = wanted,
-            Err(error) => self.warn(format!("FULLNAT does not work: the kernel refuses to translate: {error}")),
+        if let Err(error) = translate::set(self.place.name(), &wanted) {
+            self.warn(format!("FULLNAT does not work: the kernel refuses to translate: {error}"));
+            return false;
         }
+        self.translated = wanted;
+        true
     }
 
     fn get_ready_to_hear(&self) {
@@ -288,50 +296,6 @@ impl Process {
 
     fn get_ready(&self, servers: &[VirtualServer]) {
         kernel::ready(servers).iter().for_each(|why| tracing::warn!("{why}"));
-    }
-
-    /// Gets the addresses, or gives them up.
-    fn become_(&mut self, role: Role) -> Result<String, String> {
-        if let Some(why) = self.unread.as_ref().filter(|_| role == Role::Own) {
-            return Err(why.clone());
-        }
-        if self.ipvs.is_none() {
-            match Ipvs::open() {
-                Ok(ipvs) => self.ipvs = Some(ipvs),
-                Err(error) if role == Role::Own => return Err(error.to_string()),
-                // Where there is no table, nothing of ours is in it.
-                Err(_) => {}
-            }
-        }
-        if role == Role::Own {
-            self.get_ready(self.director.servers());
-            (self.seen, self.away_since) = (BTreeSet::new(), None);
-        } else if self.told == Some(Role::Own) {
-            self.tell_connections();
-        }
-        self.look_at_table()?;
-        self.input(Input::Role(role));
-        self.told = Some(role);
-        self.place.note(role).map_err(|error| format!("the run folder cannot be written: {error}"))?;
-        match role {
-            Role::Own => self.tie_connections(),
-            Role::Watch => self.run_daemons(),
-        }
-        self.translate();
-        let refused = |what: &str| Err(self.refused.clone().unwrap_or_else(|| what.to_owned()));
-        match (role, self.held()) {
-            // One bad virtual server of many is told, and ends nothing.
-            (Role::Own, 0) if !self.director.servers().is_empty() => refused("the kernel's table stays empty"),
-            (Role::Watch, 1..) => refused("the kernel's table is not emptied"),
-            (Role::Own, count) => Ok(format!("{count} virtual servers are in the kernel's table")),
-            (Role::Watch, _) => Ok("none of them is in the kernel's table".into()),
-        }
-    }
-
-    /// How many of its virtual servers the kernel has.
-    fn held(&self) -> usize {
-        let table = self.ipvs.as_ref().and_then(|ipvs| kernel::table(ipvs).ok()).unwrap_or_default();
-        self.director.servers().iter().filter(|server| table.contains_key(&server.service)).count()
     }
 
     /// Says what goes on to be wrong only once.
@@ -355,22 +319,6 @@ impl Process {
         }
     }
 
-    fn tie_connections(&mut self) {
-        let Some((ipvs, sync)) = self.ipvs.as_ref().zip(self.sync.as_ref()) else { return };
-        self.listens_until = Some(clock::now() + TYING);
-        match kernel::tie(ipvs, sync) {
-            Ok(count) => tracing::info!("{}: {count} connections are known from before", self.name),
-            Err(error) => self.warn(format!("connections end at a takeover: {}: {error}", sync.interface)),
-        }
-    }
-
-    fn tell_connections(&mut self) {
-        let Some((ipvs, sync)) = self.ipvs.as_ref().zip(self.sync.as_ref()) else { return };
-        if let Err(error) = kernel::tell_all(ipvs, sync, To::Others) {
-            self.warn(format!("connections are not told to the other machines: {error}"));
-        }
-    }
-
     /// Looks at what sends no event. False: it is not needed any more.
     async fn tick(&mut self, ticks: u64) -> bool {
         if self.is_watched && self.stamps.iter().any(|(path, stamp)| modified(path) != *stamp) {
@@ -385,29 +333,27 @@ impl Process {
         if self.told == Some(Role::Own) {
             self.look_at_addresses();
         }
-        if self.listens_until.take_if(|until| clock::now() >= *until).is_some() {
-            self.run_daemons();
-        }
+        self.schedule_scans(self.told == Some(Role::Own));
         if !ticks.is_multiple_of(TABLE_TICKS) {
             return true;
         }
-        if self.told == Some(Role::Own) {
-            if let Err(why) = self.look_at_table() {
-                self.warn(why);
-            }
-            self.tell_connections();
+        if self.told == Some(Role::Own)
+            && let Err(why) = self.look_at_table()
+        {
+            self.warn(why);
         }
         self.run_daemons();
         let now = clock::now();
         if UnixStream::connect(self.folders.run.join("control")).is_ok() {
             self.daemon_seen_at = now;
         }
-        self.told == Some(Role::Own) || now.since(self.daemon_seen_at) < ORPHANED
+        self.is_active || now.since(self.daemon_seen_at) < ORPHANED
     }
 
     /// A table without its addresses would spread what another director sends to this machine as to a real server.
     fn look_at_addresses(&mut self) {
-        let here = kernel::addresses();
+        // A failed query does not mean that the addresses have left.
+        let Ok(here) = kernel::addresses() else { return };
         let own = self.director.servers().iter().filter_map(|server| server.service.address()).map(|it| it.ip());
         let present: BTreeSet<IpAddr> = own.filter(|ip| here.contains(ip)).collect();
         let now = clock::now();

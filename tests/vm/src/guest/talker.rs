@@ -1,11 +1,12 @@
 //! Both ends of the connections to virtual servers: `serve NAME PORT [ADDRESS:PORT of UDP]...` answers each line with its name,
 //! `ask ADDRESS:PORT[/udp] TIMES [FROM]` counts who answers, `keep FILE ADDRESS:PORT COUNT [MS]` holds connections, opened so many
 //! milliseconds after each other, and notes how many of them live; in FILE.each when each was opened, and whether it lives.
+//! `announce SYNC_ID VIRTUAL REAL COUNT` fills the connection table of a standby director.
 
 use super::ports::pause;
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::net::{IpAddr, SocketAddr, SocketAddrV4, TcpListener, TcpStream, UdpSocket};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,7 +31,8 @@ pub fn run(arguments: &[String]) -> ExitCode {
         ["ask", to, times, from] => ask(to, times, Some(from)),
         ["keep", file, to, count] => keep(file, to, count, "0"),
         ["keep", file, to, count, between] => keep(file, to, count, between),
-        _ => Err(io::Error::other("serve, ask or keep")),
+        ["announce", id, service, server, count] => announce(id, service, server, count),
+        _ => Err(io::Error::other("serve, ask, keep or announce")),
     };
     match done {
         Ok(()) => ExitCode::SUCCESS,
@@ -143,6 +145,34 @@ fn keep(file: &str, to: &str, count: &str, between: &str) -> io::Result<()> {
         }
         pause(PERIOD_MS);
     }
+}
+
+/// Sends `count` established TCP connections with direct routing to the backup sync daemons, in version 1 of the kernel's
+/// sync protocol. Opening that many real connections would take an emulated machine too long.
+fn announce(id: &str, service: &str, server: &str, count: &str) -> io::Result<()> {
+    const PER_DATAGRAM: u32 = 32;
+    let (id, service, server, count): (u8, SocketAddrV4, SocketAddrV4, u32) =
+        (parsed(id)?, parsed(service)?, parsed(server)?, parsed(count)?);
+    // Family, protocol, length, flags, state and client port; other ports; mark and timeout; addresses.
+    let mut entry = vec![0, 6, 0, 36, 0, 0, 0, 3, 0, 1, 0x80, 0];
+    entry.extend([service.port().to_be_bytes(), server.port().to_be_bytes()].concat());
+    entry.extend([[0; 4], 3600u32.to_be_bytes(), [0; 4], service.ip().octets(), server.ip().octets()].concat());
+    let socket = UdpSocket::bind("0.0.0.0:0")?;
+    for first in (0..count).step_by(PER_DATAGRAM as usize) {
+        let entries = PER_DATAGRAM.min(count - first);
+        let mut datagram = [[0, id], (8 + 36 * entries as u16).to_be_bytes(), [entries as u8, 1], [0, 0]].concat();
+        for client in first..first + entries {
+            // An address in 100.64.0.0/10.
+            entry[24..28].copy_from_slice(&(0x6440_0000 + client).to_be_bytes());
+            datagram.extend_from_slice(&entry);
+        }
+        socket.send_to(&datagram, "224.0.0.81:8848")?;
+        // Pausing keeps the receiver's socket buffer from overflowing.
+        if first % (8 * PER_DATAGRAM) == 0 {
+            pause(2);
+        }
+    }
+    Ok(())
 }
 
 /// One line, and its answer.

@@ -13,11 +13,12 @@ use std::time::{Duration, Instant};
 /// What every script begins with.
 const LAB: &str = include_str!("../guest/lab.sh");
 /// What is played, each in a guest of its own: the word that asks for it, what it is about, and the script.
-const SCRIPTS: [(&str, &str, &str); 7] = [
+const SCRIPTS: [(&str, &str, &str); 8] = [
     ("lvs", "virtual servers: connections that are kept", include_str!("../guest/lvs.sh")),
     ("lvs", "virtual servers: as the manual says", include_str!("../guest/manual.sh")),
     ("lvs", "virtual servers: how connections are spread", include_str!("../guest/spread.sh")),
     ("lvs", "virtual servers: two machines that are directors and real servers", include_str!("../guest/both.sh")),
+    ("crowd", "checks and takeovers with 200,000 IPVS entries", include_str!("../guest/crowd.sh")),
     ("links", "a bond whose cables are pulled, and clocks that are set", include_str!("../guest/links.sh")),
     ("disks", "disks of every kind, and what keeps them in use", include_str!("../guest/disks.sh")),
     (FIGURES, "virtual servers and those of keepalived", include_str!("../guest/beside.sh")),

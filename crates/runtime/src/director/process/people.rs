@@ -4,7 +4,7 @@ use super::Process;
 use crate::clock;
 use hearth_control::{BalanceReply, BalanceRequest, BalanceView, RealState, RealView, VirtualView};
 use hearth_director::balance::VirtualServer;
-use hearth_director::{Input, Orders, Role, State, Target};
+use hearth_director::{Input, Orders, State, Target};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -17,8 +17,8 @@ impl Process {
 
     pub(super) async fn answer(&mut self, request: BalanceRequest, answer: tokio::sync::oneshot::Sender<BalanceReply>) {
         let result = match request {
-            BalanceRequest::Own => self.become_(Role::Own),
-            BalanceRequest::Watch => self.become_(Role::Watch),
+            BalanceRequest::Own => self.start().await,
+            BalanceRequest::Watch => self.stop().await,
             BalanceRequest::Reload => self.reload().await,
             BalanceRequest::Weight { server, weight } => self.weigh(&server, weight),
             BalanceRequest::Clear => {
@@ -80,7 +80,7 @@ impl Process {
         let trouble = self.unread.iter().chain(&self.refused).cloned().collect();
         BalanceView {
             file: self.name.clone(),
-            owns: self.told == Some(Role::Own),
+            owns: self.is_active,
             trouble,
             events: self.news.events(),
             virtual_servers: self.director.servers().iter().map(|server| self.view_of(server)).collect(),

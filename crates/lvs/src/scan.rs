@@ -1,0 +1,73 @@
+//! Background scans of the kernel's connection table.
+//!
+//! Before Linux 6.14, every read of `/proc/net/ip_vs_conn` returns one page and walks the table from its start. A complete
+//! scan therefore takes quadratic time: about a minute for 140,000 entries. Each scan runs on its own thread and handles
+//! connections as it reads them, so a partial scan is useful too.
+
+use crate::sync::Connection;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader};
+use std::path::Path;
+use tokio::sync::oneshot;
+
+/// The kernel's connection table.
+pub const CONNECTION_TABLE: &str = "/proc/net/ip_vs_conn";
+/// Connections that are handled together. They fill whole sync datagrams for both IPv4 and IPv6.
+const BATCH: usize = 190;
+
+/// A running scan. Dropping it cancels the scan.
+pub struct Scan {
+    result: oneshot::Receiver<io::Result<usize>>,
+}
+
+impl Scan {
+    /// Starts a thread that reads `table` and passes batches of connections to `handle`. Does not block.
+    ///
+    /// # Errors
+    /// The thread cannot be created.
+    pub fn start(
+        table: &Path,
+        handle: impl FnMut(&[Connection]) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<Scan> {
+        let (sender, result) = oneshot::channel();
+        let table = table.to_owned();
+        std::thread::Builder::new().name("connections".into()).spawn(move || {
+            let result = read(&table, handle, || sender.is_closed());
+            // The scan may have been cancelled.
+            let _ = sender.send(result);
+        })?;
+        Ok(Scan { result })
+    }
+
+    /// Waits for the end of the scan and returns the number of connections. Cancel safe; must not be called again after
+    /// it has returned.
+    ///
+    /// # Errors
+    /// The table cannot be read, or the handler failed.
+    pub async fn finished(&mut self) -> io::Result<usize> {
+        (&mut self.result).await.map_err(|_| io::Error::other("the scan thread panicked"))?
+    }
+}
+
+fn read(
+    table: &Path,
+    mut handle: impl FnMut(&[Connection]) -> io::Result<()>,
+    is_cancelled: impl Fn() -> bool,
+) -> io::Result<usize> {
+    let (mut batch, mut count) = (Vec::with_capacity(BATCH), 0);
+    // The last column can contain arbitrary bytes from a SIP call ID.
+    for line in BufReader::new(File::open(table)?).split(b'\n') {
+        if is_cancelled() {
+            return Ok(count);
+        }
+        let Some(connection) = Connection::read(&String::from_utf8_lossy(&line?)) else { continue };
+        batch.push(connection);
+        count += 1;
+        if batch.len() == BATCH {
+            handle(&batch)?;
+            batch.clear();
+        }
+    }
+    handle(&batch)?;
+    Ok(count)
+}
