@@ -7,10 +7,11 @@ use crate::filesystem;
 use crate::lives::{Lives, Told};
 use crate::script::{self, Scripts};
 use hearth_types::{
-    AddressSpec, AgentClass, OpAction, OpOutcome, OpRequest, OpResult, ResourceKind, ResourceSpec, ScriptName,
-    Timestamp,
+    AddressSpec, AgentClass, MountPolicy, OpAction, OpOutcome, OpRequest, OpResult, ResourceKind, ResourceModel,
+    ResourceSpec, ScriptName, Timestamp,
 };
 use nix::time::{ClockId, clock_gettime};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -31,12 +32,25 @@ pub struct Agents {
     scripts: Scripts,
     addresses: Arc<dyn AddressOps>,
     lives: Option<Lives>,
+    /// The policy of every configured mount, by mount point.
+    mounts: BTreeMap<String, MountPolicy>,
 }
 
 impl Agents {
     /// Agents that find their scripts as `scripts` says and leave addresses to `addresses`.
     pub fn new(scripts: Scripts, addresses: Arc<dyn AddressOps>) -> Agents {
-        Agents { scripts, addresses, lives: None }
+        Agents { scripts, addresses, lives: None, mounts: BTreeMap::new() }
+    }
+
+    /// Sets the policies for the mounts of `model`. `policies` holds those that differ from the default, by mount point.
+    pub fn with_mounts(self, model: &ResourceModel, policies: &BTreeMap<String, MountPolicy>) -> Agents {
+        let mounts = model.resources().filter_map(|(_, resource)| match &resource.kind {
+            ResourceKind::Filesystem { directory, .. } => {
+                Some((directory.clone(), policies.get(directory).copied().unwrap_or_default()))
+            }
+            _ => None,
+        });
+        Agents { mounts: mounts.collect(), ..self }
     }
 
     /// The same with somebody who is told when a process by which a service lives has ended; a monitor then says whether the
@@ -102,7 +116,8 @@ impl Agents {
                 bounded(self.addresses.run(request, address), request, &address.ip.to_string(), cancel).await
             }
             (ResourceKind::Filesystem { device, directory, fstype, options }, _) => {
-                let mount = filesystem::Mount::new(device, directory, fstype, options);
+                let policy = self.mounts.get(directory).copied();
+                let mount = filesystem::Mount { policy, ..filesystem::Mount::new(device, directory, fstype, options) };
                 filesystem::run(&mount, request.action, request.timeout, cancel, remark).await
             }
             (ResourceKind::Script, _) if request.resource.is_check() => {

@@ -44,6 +44,7 @@ pub(crate) const MANUALS: &[Manual] = &[
     ),
     guide("hearth-alerts", "programs that are called", include_str!("../../../docs/alerts.md")),
     guide("hearth-crm", "configurations of Pacemaker", include_str!("../../../docs/crm.md")),
+    guide("hearth-native-agents", "addresses and file systems", include_str!("../../../docs/native-agents.md")),
     guide("hearth-cli", "commands, exit codes, JSON", include_str!("../../../docs/cli.md")),
 ];
 

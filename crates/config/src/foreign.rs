@@ -11,6 +11,8 @@ pub(crate) fn instead(agent: &str, exists: impl Fn(&str) -> bool) -> Option<(Str
         None => ("systemd", agent.strip_suffix(".service")?),
     };
     let native = match name {
+        // These are looked up only when a parameter needs the real agent.
+        _ if agent.starts_with("ocf:heartbeat:") => None,
         "IPaddr" | "IPaddr2" => Some("write the address: 192.0.2.50/24/eth0"),
         "IPv6addr" => Some("write: IPv6addr::2001:db8::50/64/eth0"),
         "Filesystem" => Some("write: Filesystem::/dev/sdb1::/srv::ext4"),
@@ -61,8 +63,9 @@ mod tests {
     #[test]
     fn words_of_other_cluster_managers_are_answered_with_what_works_here() {
         for (agent, wanted) in [
-            ("ocf:heartbeat:Filesystem", "write: Filesystem::/dev/sdb1"),
-            ("ocf:heartbeat:IPaddr2", "write the address"),
+            ("heartbeat:Filesystem", "write: Filesystem::/dev/sdb1"),
+            ("ocf:IPaddr2", "write the address"),
+            ("ocf:heartbeat:IPaddr2", "Debian: resource-agents"),
             ("ocf:heartbeat:apache", "Debian: resource-agents"),
             ("ocf:linbit:drbd", "Debian: drbd-utils"),
             ("lsb:apache", "write: apache"),

@@ -1,8 +1,10 @@
 //! haresources: one logical line is one group.
 
 mod addresses;
+mod builtin;
 mod check;
 mod mounts;
+mod native;
 mod ocf;
 mod strange;
 
@@ -17,13 +19,16 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+pub use builtin::{is_built_in, is_site_script};
 use core::ops::Range;
 use core::time::Duration;
+use hearth_placement::Meta;
 use hearth_types::{
-    AgentClass, GroupId, GroupSpec, NodeName, OnStopFail, OpTimeouts, ResourceId, ResourceKind, ResourceSpec,
-    ScriptName,
+    AgentClass, GroupId, GroupSpec, MountPolicy, NodeName, OnStopFail, OpTimeouts, ResourceId, ResourceKind,
+    ResourceSpec, ScriptName,
 };
-use ocf::Best;
+pub use native::table::{Handling, Parameter, REPLACED_AGENTS, ReplacedAgent};
+pub(crate) use ocf::Param;
 
 /// What ha.cf says about every resource.
 pub(crate) struct Defaults {
@@ -43,17 +48,20 @@ pub(crate) struct Nodes<'a> {
 /// Agents of the daemon itself.
 const NATIVE: &[&str] = &["IPaddr", "IPaddr2", "IPv6addr", "Filesystem"];
 
-/// What keeps virtual servers: built in as well, by the names that scripts of old clusters have.
-const BALANCERS: &[&str] = &["ldirectord", "LVSSyncDaemonSwap", "balance"];
-
-/// Whether the daemon does the work of that script itself where the machine has none.
-pub fn is_built_in(agent: &str) -> bool {
-    BALANCERS.contains(&agent)
+/// The parts of a resource that depend on its agent.
+struct Draft {
+    class: AgentClass,
+    agent: String,
+    args: Vec<String>,
+    kind: ResourceKind,
+    owns: BTreeSet<String>,
 }
 
 /// Makes resources of words, and complains.
 pub(crate) struct Reader<'a> {
     text: &'a str,
+    /// The configuration directory.
+    directory: String,
     nodes: Nodes<'a>,
     defaults: &'a Defaults,
     environment: &'a dyn Environment,
@@ -63,6 +71,8 @@ pub(crate) struct Reader<'a> {
     owners: BTreeMap<String, Range<usize>>,
     /// How often each text stood so far.
     ids: BTreeMap<String, usize>,
+    /// The policies that differ from the default, by mount point.
+    mount_policies: &'a mut BTreeMap<String, MountPolicy>,
 }
 
 /// Reads the file.
@@ -71,6 +81,7 @@ pub(crate) fn parse(
     nodes: Nodes<'_>,
     defaults: &Defaults,
     environment: &dyn Environment,
+    mount_policies: &mut BTreeMap<String, MountPolicy>,
     report: &mut Report,
 ) -> Vec<GroupSpec> {
     let Some(text) = &sources.haresources else {
@@ -84,7 +95,7 @@ pub(crate) fn parse(
         );
         return Vec::new();
     };
-    let mut reader = Reader::new(text, sources, nodes, defaults, environment, report);
+    let mut reader = Reader::new(text, sources, nodes, defaults, environment, mount_policies, report);
     let (mut groups, mut logical) = (Vec::new(), Vec::new());
     for (start, line) in lines(text) {
         let line = uncommented(line).trim_end();
@@ -111,12 +122,14 @@ impl<'a> Reader<'a> {
         nodes: Nodes<'a>,
         defaults: &'a Defaults,
         environment: &'a dyn Environment,
+        mount_policies: &'a mut BTreeMap<String, MountPolicy>,
         report: &'a mut Report,
     ) -> Reader<'a> {
         let (owners, ids) = (BTreeMap::new(), BTreeMap::new());
         let local = sources.nodeinfo.clone().unwrap_or_else(|| environment.host_name());
         let is_able = !nodes.witnesses.contains(&NodeName::new(local.trim()));
-        Reader { text, nodes, defaults, environment, is_able, report, owners, ids }
+        let directory = sources.directory.clone();
+        Reader { text, directory, nodes, defaults, environment, is_able, report, owners, ids, mount_policies }
     }
 
     fn group(&mut self, line: &[Word<'_>]) -> Option<GroupSpec> {
@@ -156,7 +169,7 @@ impl<'a> Reader<'a> {
         let id = GroupId::from(resources.first()?.id.as_str());
         self.checks_something(rest, &resources)?;
         // A connection whose packet finds the address and no virtual server is refused, and lost.
-        resources.sort_by_key(|resource| !BALANCERS.contains(&resource.agent.as_str()));
+        resources.sort_by_key(|resource| !self.runs_built_in(&resource.agent, &resource.args));
         Some(GroupSpec { id, preferred, resources })
     }
 
@@ -237,50 +250,34 @@ impl<'a> Reader<'a> {
         if self.is_check(agent) {
             return self.check(word);
         }
-        let params = if agent.starts_with("ocf:") { ocf::params(rest) } else { Vec::new() };
-        self.told(word, agent, rest, params)
+        let params = if agent.starts_with("ocf:") { ocf::params(rest, word.span.end - rest.len()) } else { Vec::new() };
+        self.build(word, agent, rest, &params, None)
     }
 
-    /// What that agent runs. `word` is its name and where that stands, `rest` what haresources tells it, and `params` what
-    /// an OCF agent is told.
-    pub(crate) fn told(
+    /// Builds a resource, or returns `None` after reporting an error. `word` is its name, `rest` holds its positional
+    /// arguments, `params` the parameters of an OCF agent, and `clone` the meta attributes of the clone around it.
+    pub(crate) fn build(
         &mut self,
         word: &Word<'_>,
         agent: &str,
         rest: &str,
-        params: Vec<String>,
+        params: &[Param],
+        clone: Option<&Meta>,
     ) -> Option<ResourceSpec> {
-        let (agent, native) = match ocf::best(agent, &params) {
-            Best::Native(name, args) => (name, Some(args)),
-            Best::Script(why) => {
-                if let Some(param) = why {
-                    self.by_script(word, agent, &param);
-                }
-                (agent, None)
+        let Draft { class, agent, args, kind, owns } = match (ReplacedAgent::find(agent), agent) {
+            (Some(replaced), _) => self.replaced(replaced, word, params, clone)?,
+            (None, "IPaddr" | "IPaddr2" | "IPv6addr") => self.address(word, agent, rest)?,
+            (None, "Filesystem") => self.filesystem(word, rest)?,
+            (None, _) if params.is_empty() && !rest.is_empty() => {
+                self.script_draft(word, agent, rest.split("::").map(str::to_owned).collect())?
             }
-        };
-        let address = matches!(agent, "IPaddr" | "IPaddr2" | "IPv6addr");
-        // An IPv6 address contains `::` itself.
-        let args: Vec<String> = match (native, rest) {
-            (Some(args), _) => args,
-            (None, _) if !params.is_empty() => params,
-            (None, "") => Vec::new(),
-            (None, rest) if address => alloc::vec![rest.to_owned()],
-            (None, rest) => rest.split("::").map(str::to_owned).collect(),
-        };
-        let mut owns = BTreeSet::new();
-        let (class, kind) = if address {
-            (AgentClass::Native, self.address(word, args.first().map_or("", String::as_str), &mut owns)?)
-        } else if agent == "Filesystem" {
-            (AgentClass::Native, self.filesystem(word, &args, &mut owns)?)
-        } else {
-            (self.script(word, agent, &mut owns)?, ResourceKind::Script)
+            (None, _) => self.script_draft(word, agent, params.iter().map(|param| param.text.clone()).collect())?,
         };
         self.claim(&owns, word);
         Some(ResourceSpec {
             id: self.unique(word.text),
             class,
-            agent: agent.to_owned(),
+            agent,
             args,
             kind,
             owns,
@@ -308,13 +305,6 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// An address or a mount with a parameter that the daemon's own agent does not know.
-    fn by_script(&mut self, word: &Word<'_>, agent: &str, param: &str) {
-        let title = format!("`{agent}` runs as a script because of `{param}`: without gate, lease and wire check");
-        let told = warning("native-as-script", word.span.clone(), title).label("two nodes may have it after a failure");
-        self.report.push(told.help(format!("remove `{param}` if you can do without it")));
-    }
-
     /// Quotes are no part of haresources: a native agent would take them as letters of a device, a script is told them. None:
     /// refused.
     fn quoted(&mut self, word: &Word<'_>) -> Option<()> {
@@ -335,19 +325,24 @@ impl<'a> Reader<'a> {
         Some(())
     }
 
-    fn script(&mut self, word: &Word<'_>, agent: &str, owns: &mut BTreeSet<String>) -> Option<AgentClass> {
+    /// Returns true if the daemon itself implements this script resource.
+    fn runs_built_in(&self, agent: &str, args: &[String]) -> bool {
+        let argument = args.first().map(String::as_str);
+        is_built_in(agent) && !is_site_script(agent, argument, &self.directory, self.environment)
+    }
+
+    fn script_draft(&mut self, word: &Word<'_>, agent: &str, args: Vec<String>) -> Option<Draft> {
         let class = match self.environment.script(agent) {
-            _ if BALANCERS[..2].contains(&agent) => AgentClass::Heartbeat,
+            _ if self.runs_built_in(agent, &args) => AgentClass::Heartbeat,
             Some((class, _)) => class,
-            // Somebody may have a script of that name.
-            None if BALANCERS.contains(&agent) => AgentClass::Heartbeat,
             None => self.lacking(word, agent)?,
         };
+        let mut owns = BTreeSet::new();
         // These only tell somebody; two of them do not disturb each other.
         if !matches!(agent, "MailTo" | "AudibleAlarm" | "Delay") {
             owns.insert(format!("script:{}", word.text));
         }
-        Some(class)
+        Some(Draft { class, agent: agent.to_owned(), args, kind: ResourceKind::Script, owns })
     }
 
     /// A script that is not on this machine may be on others: the group runs there. None: it can be nowhere.

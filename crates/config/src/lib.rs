@@ -48,7 +48,7 @@ pub use budget::{
 pub use crm::{crm_digest, other_device, with_devices_of, without_devices};
 pub use digest::{digest, list_refusal, reload_refusals};
 pub use edit::ListChange;
-pub use haresources::is_built_in;
+pub use haresources::{Handling, Parameter, REPLACED_AGENTS, ReplacedAgent, is_built_in, is_site_script};
 pub use hidden::Hidden;
 pub use paths::{kept_paths, path};
 pub use secret::{masked, shown};
@@ -75,10 +75,13 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     let witnesses: alloc::vec::Vec<hearth_types::NodeName> =
         file.witnesses.iter().map(|(name, _)| name.clone()).collect();
     let who = haresources::Nodes { all: &file.cluster.nodes, witnesses: &witnesses };
-    let mut groups = haresources::parse(sources, who, &file.defaults, environment, &mut resources);
+    let mut mounts = alloc::collections::BTreeMap::new();
+    let mut groups = haresources::parse(sources, who, &file.defaults, environment, &mut mounts, &mut resources);
     let mut rules = Rules::default();
-    if let Some(text) = sources.crm.as_ref().filter(|text| crm::runs_something(text)) {
-        let reader = haresources::Reader::new(text, sources, who, &file.defaults, environment, &mut devices);
+    let crm = sources.crm.as_deref().filter(|text| crm::runs_something(text));
+    if let Some(text) = crm {
+        let reader =
+            haresources::Reader::new(text, sources, who, &file.defaults, environment, &mut mounts, &mut devices);
         rules = crm::resources(text, who, reader, &mut groups);
     }
     size::check(&groups, file.cluster.nodes.len(), if rules.is_empty() { &mut resources } else { &mut devices });
@@ -97,6 +100,6 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     complaints.sort_by_key(|complaint| (complaint.file, complaint.span.as_ref().map(|span| span.start)));
     let failed = complaints.iter().any(|complaint| complaint.level == Level::Error);
     let resources = ResourceModel { groups, auto_failback: file.auto_failback, witnesses };
-    let config = (!failed).then_some(Config { cluster: file.cluster, resources, rules, failing, keys });
+    let config = (!failed).then_some(Config { cluster: file.cluster, resources, rules, failing, mounts, keys });
     Parsed { config, complaints }
 }

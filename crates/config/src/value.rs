@@ -26,6 +26,9 @@ pub struct Config {
     /// What follows when something fails while it runs.
     #[serde(default, skip_serializing_if = "FailurePolicy::is_empty")]
     pub failing: FailurePolicy,
+    /// The policies of native mounts that differ from the default, by mount point as configured.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub mounts: BTreeMap<String, hearth_types::MountPolicy>,
     /// authkeys. Never serialised: whatever is written down of a node is read by others than those who may sign.
     #[serde(skip)]
     pub keys: Keys,

@@ -294,7 +294,9 @@ fn agents(
 ) -> (Agents, Arc<AddressAgent>) {
     let post = post.clone();
     let told = Arc::new(move |resource| post.input(Input::ProcessEnded { resource }));
-    (Agents::new(scripts(config, folders), addresses.clone()).telling(told), addresses.clone())
+    let agents =
+        Agents::new(scripts(config, folders), addresses.clone()).with_mounts(&config.resources, &config.mounts);
+    (agents.telling(told), addresses.clone())
 }
 
 fn ping(config: &Config, post: &Post) -> JoinHandle<()> {

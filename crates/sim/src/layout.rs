@@ -309,6 +309,7 @@ impl Layout {
             },
             rules: self.rules.clone(),
             failing: self.failing.clone(),
+            mounts: Default::default(),
             keys: Keys { signing: 1, keys: BTreeMap::new() },
         }
     }

@@ -32,6 +32,7 @@ pub use failing::{Failing, FailurePolicy, OnFail};
 pub use fence::{FenceId, FenceTask};
 pub use node::{LinkId, NodeIdentity, NodeName};
 pub use op::{OpAction, OpId, OpOutcome, OpRequest, OpResult};
+pub use resource::mount::MountPolicy;
 pub use resource::{
     AgentClass, AutoFailback, GroupId, GroupSpec, OnStopFail, OpTimeouts, ResourceId, ResourceKind, ResourceModel,
     ResourceSpec, ScriptName,

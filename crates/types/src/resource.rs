@@ -11,6 +11,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub mod check;
+pub mod mount;
 
 name_type! {
     /// Name of one resource, unique in the record: as haresources wrote it (`10.0.0.50/24/eth0`,

@@ -1,6 +1,7 @@
 //! Which disk is which, and whether the kernel still uses one: by device numbers, as /sys relates them.
 
 use super::table::number;
+use super::{if_exists, list};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
 use nix::sys::stat::{Mode, major, minor};
@@ -22,7 +23,7 @@ pub(super) enum Claim {
 
 /// Asks the kernel by an exclusive open. It refuses one where a file system is mounted from the disk in any namespace, and
 /// also where device-mapper or md has claimed it: then the devices above it answer.
-fn claim(disk: &Path) -> Result<Claim, String> {
+pub(super) fn claim(disk: &Path) -> Result<Claim, String> {
     claim_in(Path::new("/sys"), disk, 8)
 }
 
@@ -31,13 +32,11 @@ fn claim_in(sys: &Path, disk: &Path, depth: u8) -> Result<Claim, String> {
     let flags = OFlag::O_RDONLY | OFlag::O_EXCL | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC;
     match open(disk, flags, Mode::empty()) {
         // Without a medium, or as a DRBD device that is secondary, it cannot be mounted either.
-        Ok(_) | Err(Errno::ENOENT | Errno::ENXIO | Errno::ENODEV | Errno::ENOMEDIUM | Errno::EMEDIUMTYPE) => {
-            return Ok(Claim::Free);
-        }
+        Ok(_) | Err(Errno::ENXIO | Errno::ENODEV | Errno::ENOMEDIUM | Errno::EMEDIUMTYPE) => return Ok(Claim::Free),
         Err(Errno::EBUSY) => {}
         Err(errno) => return Err(format!("cannot ask {} whether it is in use: {}", disk.display(), errno.desc())),
     }
-    let above = number_of(disk).map(|number| above(sys, number)).unwrap_or_default();
+    let above = number_of(disk).map(|number| above(sys, number)).transpose()?.unwrap_or_default();
     if above.is_empty() || depth == 0 {
         return Ok(Claim::Mounted);
     }
@@ -49,12 +48,22 @@ fn claim_in(sys: &Path, disk: &Path, depth: u8) -> Result<Claim, String> {
     Ok(Claim::Free)
 }
 
-/// The same of a file with a file system in it: the loop devices over it answer.
-pub(super) fn claim_of_any(disk: &Path) -> Result<Claim, String> {
-    if number_of(disk).is_some() {
-        return claim(disk);
+/// Asks the kernel about a disk, or about the loop devices over a file. `device` is the number under which it was mounted.
+pub(super) fn claim_of_any(disk: &Path, device: u64) -> Result<Claim, String> {
+    let sys = Path::new("/sys");
+    match if_exists(disk, fs::metadata(disk))? {
+        Some(data) if data.file_type().is_block_device() => return claim(disk),
+        None if disk.starts_with("/dev")
+            && require_sysfs(sys).and_then(|()| read_number(&place(sys, device)))?.is_some() =>
+        {
+            return Err(format!(
+                "cannot ask {} whether it is in use: the device exists, but its file is gone",
+                disk.display()
+            ));
+        }
+        _ => {}
     }
-    for (name, _) in loops_over(|_, file| file == disk) {
+    for (name, _) in loops_over(|_, file| file == disk)? {
         let claimed = claim(&Path::new("/dev").join(name))?;
         if claimed != Claim::Free {
             return Ok(claimed);
@@ -81,54 +90,66 @@ fn place(sys: &Path, device: u64) -> PathBuf {
 }
 
 /// Names of devices that lie on this one, or on the disk whose partition it is.
-fn above(sys: &Path, device: u64) -> Vec<String> {
+fn above(sys: &Path, device: u64) -> Result<Vec<String>, String> {
     let place = place(sys, device);
-    let own = names(&place.join("holders"));
+    let own = names(&place.join("holders"))?;
     if !own.is_empty() || !place.join("partition").exists() {
-        return own;
+        return Ok(own);
     }
     // The link in dev/block leads to the partition's folder, which lies in that of its disk.
-    let whole = fs::canonicalize(&place).ok().and_then(|place| Some(place.parent()?.join("holders")));
-    whole.map(|whole| names(&whole)).unwrap_or_default()
+    names(&place.join("../holders"))
 }
 
-fn names(directory: &Path) -> Vec<String> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
-    entries.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
+fn names(directory: &Path) -> Result<Vec<String>, String> {
+    Ok(list(directory)?.iter().filter_map(|path| Some(path.file_name()?.to_string_lossy().into_owned())).collect())
+}
+
+/// Fails if sysfs is not mounted, because every disk would then seem to have no relatives and no loop devices.
+fn require_sysfs(sys: &Path) -> Result<(), String> {
+    let path = sys.join("dev/block");
+    fs::read_dir(&path).map(drop).map_err(|error| format!("cannot read {}: {error}", path.display()))
+}
+
+fn read_text(path: &Path) -> Result<Option<String>, String> {
+    match fs::read(path).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()) {
+        // The device is being removed.
+        Err(error) if error.raw_os_error() == Some(Errno::ENODEV as i32) => Ok(None),
+        result => if_exists(path, result),
+    }
 }
 
 /// All disks that show the same data as this one: those of one btrfs, and a path to a disk beside the device-mapper device
 /// that joins all paths.
-pub(super) fn kin(device: u64) -> BTreeSet<u64> {
+pub(super) fn kin(device: u64) -> Result<BTreeSet<u64>, String> {
     kin_in(Path::new("/sys"), device)
 }
 
-fn kin_in(sys: &Path, device: u64) -> BTreeSet<u64> {
+fn kin_in(sys: &Path, device: u64) -> Result<BTreeSet<u64>, String> {
+    require_sysfs(sys)?;
     let mut kin = BTreeSet::from([device]);
     for relation in ["holders", "slaves"] {
         let mut next = vec![place(sys, device)];
         while let Some(place) = next.pop() {
-            for name in names(&place.join(relation)) {
-                let place = place.join(relation).join(name);
-                if read_number(&place).is_some_and(|number| kin.insert(number)) {
+            for place in list(&place.join(relation))? {
+                if read_number(&place)?.is_some_and(|number| kin.insert(number)) {
                     next.push(place);
                 }
             }
         }
     }
-    for volume in names(&sys.join("fs/btrfs")) {
-        let devices = sys.join("fs/btrfs").join(volume).join("devices");
+    for volume in list(&sys.join("fs/btrfs"))? {
+        let devices = list(&volume.join("devices"))?;
         let numbers: BTreeSet<u64> =
-            names(&devices).iter().filter_map(|name| read_number(&devices.join(name))).collect();
+            devices.iter().filter_map(|it| read_number(it).transpose()).collect::<Result<_, _>>()?;
         if numbers.iter().any(|number| kin.contains(number)) {
             kin.extend(numbers);
         }
     }
-    kin
+    Ok(kin)
 }
 
-fn read_number(place: &Path) -> Option<u64> {
-    number(&fs::read_to_string(place.join("dev")).ok()?)
+fn read_number(place: &Path) -> Result<Option<u64>, String> {
+    Ok(read_text(&place.join("dev"))?.and_then(|text| number(&text)))
 }
 
 /// Partitions of a device and what device-mapper or md made of them, the uppermost first: name and number.
@@ -138,12 +159,14 @@ pub(super) fn tower(device: u64) -> Vec<(String, u64)> {
 
 fn tower_in(sys: &Path, device: u64, depth: u8) -> Vec<(String, u64)> {
     let place = place(sys, device);
+    // Best effort: a device that is missed stays in place, and the stop fails because the disk is not free.
+    let names = |directory: &Path| names(directory).unwrap_or_default();
     let parts = names(&place).into_iter().map(|name| place.join(name)).filter(|part| part.join("partition").exists());
     let above = names(&place.join("holders")).into_iter().map(|name| sys.join("block").join(name));
     let next = parts.chain(above);
     let mut tower = Vec::new();
     for place in next.filter(|_| depth > 0) {
-        if let (Some(name), Some(number)) = (place.file_name(), read_number(&place)) {
+        if let (Some(name), Ok(Some(number))) = (place.file_name(), read_number(&place)) {
             tower.extend(tower_in(sys, number, depth - 1));
             tower.push((name.to_string_lossy().into_owned(), number));
         }
@@ -162,16 +185,19 @@ pub(super) fn file_system_of_loop(name: &str) -> Option<u64> {
 }
 
 /// Loop devices over a file, by name.
-pub(super) fn loops_over(is_it: impl Fn(&str, &Path) -> bool) -> Vec<(String, PathBuf)> {
-    let devices = names(Path::new("/sys/block")).into_iter();
-    let backing = |name: &String| fs::read_to_string(format!("/sys/block/{name}/loop/backing_file")).ok();
-    let over = devices.filter_map(|name| Some((backing(&name)?, name)));
-    let over = over.map(|(file, name)| (name, PathBuf::from(file.trim_end_matches('\n'))));
-    over.filter(|(name, file)| is_it(name, file)).collect()
+pub(super) fn loops_over(is_it: impl Fn(&str, &Path) -> bool) -> Result<Vec<(String, PathBuf)>, String> {
+    require_sysfs(Path::new("/sys"))?;
+    let mut loops = Vec::new();
+    for name in names(Path::new("/sys/block"))? {
+        let path = PathBuf::from(format!("/sys/block/{name}/loop/backing_file"));
+        let file = read_text(&path)?.map(|file| PathBuf::from(file.trim_end_matches('\n')));
+        loops.extend(file.filter(|file| is_it(&name, file)).map(|file| (name, file)));
+    }
+    Ok(loops)
 }
 
 /// Number of a device of /sys/block.
-pub(super) fn number_by_name(name: &str) -> Option<u64> {
+pub(super) fn number_by_name(name: &str) -> Result<Option<u64>, String> {
     read_number(&Path::new("/sys/block").join(name))
 }
 
@@ -222,7 +248,7 @@ mod tests {
     fn a_disk_is_known_by_all_its_numbers_and_not_by_its_neighbours() {
         let sys = sys();
         let kin = |first, second| {
-            let numbers = kin_in(sys.path(), makedev(first, second)).into_iter();
+            let numbers = kin_in(sys.path(), makedev(first, second)).expect("an answer").into_iter();
             numbers.map(|number| (major(number), minor(number))).collect::<Vec<_>>()
         };
         assert_eq!(kin(8, 0), [(8, 0), (253, 0), (253, 1)], "a path of the joined disk");
@@ -247,7 +273,12 @@ mod tests {
         let mut on_sdc = tower(8, 32);
         on_sdc.sort();
         assert_eq!(on_sdc, ["dm-5", "dm-6", "sdc1"]);
-        assert_eq!(above(sys.path(), makedev(8, 0)), ["dm-0"]);
-        assert!(above(sys.path(), makedev(253, 1)).is_empty());
+        assert_eq!(above(sys.path(), makedev(8, 0)), Ok(vec!["dm-0".to_owned()]));
+        assert_eq!(above(sys.path(), makedev(253, 1)), Ok(Vec::new()));
+        assert_eq!(
+            above(sys.path(), makedev(8, 33)).map(|names| names.len()),
+            Ok(2),
+            "the holders of the partition's disk"
+        );
     }
 }

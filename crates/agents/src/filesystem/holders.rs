@@ -83,7 +83,7 @@ impl Target {
     }
 }
 
-/// Looks for all of it.
+/// Looks for all of it, as far as /proc can be read. A holder that is missed makes the stop fail, never succeed.
 pub(super) fn of(target: &Target) -> Found {
     let spared = census::spared();
     let spaces = spaces::all(census::all().filter(Stat::is_alive).collect());
@@ -111,8 +111,9 @@ pub(super) fn of(target: &Target) -> Found {
         }
         if space.is_ours && found.swaps.is_empty() && found.loops.is_empty() {
             let is_there = |name: &str| disk::file_system_of_loop(name).is_some_and(|device| target.note.has(device));
-            found.loops = disk::loops_over(|name, file| search.shows(file) || target.whole && is_there(name));
-            let loops: Vec<u64> = found.loops.iter().filter_map(|(name, _)| disk::number_by_name(name)).collect();
+            found.loops =
+                disk::loops_over(|name, file| search.shows(file) || target.whole && is_there(name)).unwrap_or_default();
+            let loops: Vec<u64> = found.loops.iter().filter_map(|(name, _)| disk::number_by_name(name).ok()?).collect();
             found.towers = loops.iter().flat_map(|number| disk::tower(*number)).collect();
             let devices: BTreeSet<u64> =
                 loops.into_iter().chain(found.towers.iter().map(|(_, number)| *number)).collect();

@@ -4,13 +4,14 @@
 //! never by names alone: a device has many. A disk counts as stopped when the kernel gives it to an exclusive opener, which it
 //! does not while any mount namespace has it.
 //!
-//! It never checks or repairs a file system, never unmounts lazily (that would hide that it is still in use here while
+//! A query that fails is an error, never "not mounted". The agent never unmounts lazily (that would hide that it is still in use here while
 //! another machine mounts it), and never signals anybody who does not use the very mount that has to go.
 
 mod disk;
 mod holders;
 mod mount;
 mod notes;
+mod prepare;
 mod source;
 mod spaces;
 mod table;
@@ -21,10 +22,11 @@ pub use notes::remember_in;
 use crate::cancel::Cancel;
 use crate::process::Invocation;
 use crate::runner::span;
-use hearth_types::{OpAction, OpOutcome};
+use hearth_types::{MountPolicy, OpAction, OpOutcome};
 use notes::Note;
 use source::Source;
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use table::Entry;
@@ -40,6 +42,8 @@ pub struct Mount {
     pub fstype: String,
     /// Options as mount(8) takes them.
     pub options: String,
+    /// `None` if the mount is no longer in this node's configuration.
+    pub policy: Option<MountPolicy>,
 }
 
 /// How things stand with a mount.
@@ -80,6 +84,7 @@ impl Mount {
             directory: PathBuf::from(directory),
             fstype: fstype.to_string(),
             options: options.to_string(),
+            policy: None,
         }
     }
 
@@ -184,35 +189,61 @@ async fn look(mount: &Mount) -> Result<Look, String> {
     }
     let source = source::find(mount).await?;
     let mount = mount.clone();
-    blocking(move || {
-        let entries = table::read()?;
-        let note = notes::of(&mount);
-        let directory = resolved(&mount.directory);
-        let state = judge(&mount, &source, &directory, &entries, note.as_ref());
-        let note = match &state {
-            State::Mounted(entry) | State::Covered(entry, _) => {
-                let known = note.filter(|note| note.is(entry)).and_then(|note| note.disk);
-                // A disk that has lost its name meanwhile is still that disk.
-                let disk = source.disk_of(entry).or(known).or_else(|| source.lost_disk_of(entry));
-                let note = Note::of(entry, disk.as_deref());
-                notes::keep(&mount, &note);
-                Some(note)
+    blocking(move || inspect(&mount, source)).await?
+}
+
+fn inspect(mount: &Mount, source: Source) -> Result<Look, String> {
+    let note = notes::of(mount)?;
+    let is_listed = |entries: &[Entry]| note.as_ref().is_some_and(|note| entries.iter().any(|entry| note.is(entry)));
+    let mut entries = table::read()?;
+    if note.is_some() && !is_listed(&entries) {
+        // Before Linux 5.8, a reader can miss a line while other mounts come and go.
+        entries = table::read()?;
+    }
+    let others = if is_listed(&entries) { Vec::new() } else { notes::others(mount)? };
+    let resolved = resolve(&entries, &mount.directory);
+    let directory = resolved.clone().unwrap_or_else(|_| mount.directory.clone());
+    let state = judge(mount, &source, &directory, &entries, note.as_ref(), &others);
+    let note = match &state {
+        State::Mounted(entry) | State::Covered(entry, _) => {
+            let known = note.filter(|note| note.is(entry)).and_then(|note| note.disk);
+            // A disk that has lost its name meanwhile is still that disk.
+            let disk = source.disk_of(entry).or(known).or_else(|| source.lost_disk_of(entry));
+            let note = Note::of(entry, disk.as_deref());
+            notes::keep(mount, &note);
+            Some(note)
+        }
+        State::Absent | State::Taken(_) => {
+            // The disk answers, not the table: a mount namespace of somebody else may still have it.
+            let held = note.as_ref().map(|note| umount::is_held(note, &entries, &others)).transpose()?.flatten();
+            if held.is_some() {
+                return Ok(Look { state: State::Held, source, directory, note });
             }
-            State::Absent | State::Taken(_) => {
-                // The disk answers, not the table: a mount namespace of somebody else may still have it.
-                let others = notes::others(&mount);
-                let held = note.as_ref().map(|note| umount::is_held(note, &entries, &others)).transpose()?.flatten();
-                if held.is_some() {
-                    return Ok(Look { state: State::Held, source, directory, note });
-                }
-                notes::forget(&mount);
-                None
+            if let Some(why) = source.unanswered.as_ref().or(resolved.as_ref().err()) {
+                return Err(format!("cannot tell whether {} is mounted: {why}", mount.title()));
             }
-            State::Held | State::Elsewhere(_) => note,
-        };
-        Ok(Look { state, source, directory, note })
-    })
-    .await?
+            notes::forget(mount);
+            None
+        }
+        State::Held | State::Elsewhere(_) => note,
+    };
+    Ok(Look { state, source, directory, note })
+}
+
+/// Returns `None` if the error proves that `path` does not exist. Any other error leaves that unknown and is passed on.
+fn if_exists<T>(path: &Path, result: io::Result<T>) -> Result<Option<T>, String> {
+    use nix::libc::{ELOOP, ENAMETOOLONG, ENOENT, ENOTDIR};
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(error) if matches!(error.raw_os_error(), Some(ENOENT | ENOTDIR | ELOOP | ENAMETOOLONG)) => Ok(None),
+        Err(error) => Err(format!("cannot read {}: {error}", path.display())),
+    }
+}
+
+/// Returns the paths in a directory, or none if it does not exist.
+fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
+    let paths = fs::read_dir(directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
+    Ok(if_exists(directory, paths)?.unwrap_or_default())
 }
 
 /// Runs something that may wait for the kernel on a thread where that holds up nobody.
@@ -222,17 +253,23 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
 
 /// The directory as the mount table names it: links are followed, but only those above it are looked at if it is a mount
 /// point already, since a network file system that does not answer would keep the caller waiting.
-fn resolved(directory: &Path) -> PathBuf {
-    let mounted = table::read().is_ok_and(|entries| table::on_top(&entries, directory).is_some());
-    if mounted {
-        return directory.to_path_buf();
+fn resolve(entries: &[Entry], directory: &Path) -> Result<PathBuf, String> {
+    if table::on_top(entries, directory).is_some() {
+        return Ok(directory.to_path_buf());
     }
-    fs::canonicalize(directory).unwrap_or_else(|_| directory.to_path_buf())
+    Ok(if_exists(directory, fs::canonicalize(directory))?.unwrap_or_else(|| directory.to_path_buf()))
 }
 
 /// What the mount table says. A mount that our own call made is ours whatever the table calls its device, and so is one at our
 /// mount point that is not certainly something else: "not mounted" lets another machine mount it.
-fn judge(mount: &Mount, source: &Source, directory: &Path, entries: &[Entry], note: Option<&Note>) -> State {
+fn judge(
+    mount: &Mount,
+    source: &Source,
+    directory: &Path,
+    entries: &[Entry],
+    note: Option<&Note>,
+    others: &[Note],
+) -> State {
     let noted = |entry: &&Entry| note.is_some_and(|note| note.is(entry));
     if let Some(entry) = entries.iter().find(noted).filter(|entry| entry.directory != directory) {
         // The mount point was a link that leads elsewhere by now, or the mount was moved.
@@ -245,7 +282,6 @@ fn judge(mount: &Mount, source: &Source, directory: &Path, entries: &[Entry], no
         (Some(at), _) => State::Mounted(here[at].clone()),
         (None, Some(top)) if !source.is_not(top, mount) => State::Mounted((*top).clone()),
         (None, top) => {
-            let others = notes::others(mount);
             let theirs = |entry: &Entry| others.iter().any(|note| note.is(entry));
             // Two subvolumes of one btrfs are two mounts of one disk; what lies at another place by hand is not ours to end.
             let mut there = entries.iter().filter(|entry| source.is_disk() && source.is_in(entry, mount));

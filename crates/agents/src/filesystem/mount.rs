@@ -1,14 +1,13 @@
 //! Start: mounts.
 
 use super::source::{Kind, Source};
-use super::{Mount, State, blocking, elsewhere, helper, look};
+use super::{Mount, State, blocking, elsewhere, helper, look, prepare};
 use crate::cancel::Cancel;
 use crate::process::{self, Ending, census};
 use crate::runner::span;
 use hearth_types::OpOutcome;
 use nix::errno::Errno;
 use nix::mount::MsFlags;
-use nix::sys::stat::SFlag;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
@@ -39,11 +38,34 @@ const FLAGS: &[(&str, MsFlags, bool)] = &[
     ("loud", MsFlags::MS_SILENT, false),
 ];
 /// Options that are for other readers of fstab.
-const IGNORED: &[&str] =
-    &["defaults", "auto", "noauto", "user", "nouser", "users", "owner", "group", "_netdev", "nofail", "comment"];
-/// Options that only mount(8) understands.
-const NEED_MOUNT: &[&str] =
-    &["loop", "offset", "sizelimit", "bind", "rbind", "move", "encryption", "context", "remount"];
+const IGNORED: &[&str] = &["defaults", "auto", "noauto", "nouser", "_netdev", "nofail", "comment"];
+/// Options that only mount(8) understands. `user` and its relatives imply `nosuid` and `nodev`.
+const NEED_MOUNT: &[&str] = &[
+    "loop",
+    "offset",
+    "sizelimit",
+    "bind",
+    "rbind",
+    "move",
+    "encryption",
+    "context",
+    "remount",
+    "user",
+    "users",
+    "owner",
+    "group",
+    "iversion",
+    "noiversion",
+    "nosymfollow",
+    "shared",
+    "rshared",
+    "slave",
+    "rslave",
+    "private",
+    "rprivate",
+    "unbindable",
+    "runbindable",
+];
 /// Types that a helper of their own mounts, or that need more than the one call.
 const NEED_HELPER: &[&str] =
     &["nfs", "nfs4", "cifs", "smb3", "ntfs", "ntfs-3g", "fuse", "glusterfs", "ceph", "ocfs2", "gfs2", "zfs"];
@@ -114,8 +136,7 @@ pub(super) async fn start(mount: &Mount, deadline: Instant) -> Result<OpOutcome,
     if let Some(missing) = missing(mount, &seen.source) {
         return Ok(OpOutcome::Failed { code: Some(NOT_INSTALLED), message: missing });
     }
-    let checked = mount.clone();
-    blocking(move || ready(&checked)).await??;
+    prepare::run(mount, &seen.source, deadline).await?;
     if needs_helper(mount, &seen.source) {
         by_helper(mount, &seen.source, deadline).await
     } else {
@@ -137,22 +158,6 @@ pub(super) fn missing(mount: &Mount, source: &Source) -> Option<String> {
         true => format!("device {} does not exist on this node", mount.device),
         false => format!("no device on this node has {}; blkid(8) lists what is there", mount.device),
     })
-}
-
-/// What can be known before: the mount point is a directory.
-fn ready(mount: &Mount) -> Result<(), String> {
-    let directory = mount.directory.display();
-    // Not fs::metadata: that would have systemd mount what waits for somebody to look.
-    match nix::sys::stat::stat(&mount.directory) {
-        Ok(data) if SFlag::from_bits_truncate(data.st_mode) & SFlag::S_IFMT == SFlag::S_IFDIR => Ok(()),
-        // A file can be bound over a file.
-        Ok(_) if mount.is_bound() => Ok(()),
-        Ok(_) => Err(format!("mount point {directory} is not a directory")),
-        Err(Errno::ENOENT) => {
-            Err(format!("mount point {directory} does not exist; create it on this node: mkdir -p {directory}"))
-        }
-        Err(errno) => Err(format!("mount point {directory}: {}", errno.desc())),
-    }
 }
 
 fn needs_helper(mount: &Mount, source: &Source) -> bool {

@@ -3,8 +3,8 @@
 //! The kernel's number of a mount names it whatever the mount table calls its device. A note stays until the mount is gone
 //! and its disk is free: while there is one, the disk may be in use here.
 
-use super::Mount;
 use super::table::Entry;
+use super::{Mount, if_exists, list};
 use std::fs;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
@@ -88,35 +88,66 @@ fn place(folder: &Path, mount: &Mount) -> PathBuf {
     folder.join(format!("{hash:016x}"))
 }
 
-fn boot() -> Option<String> {
-    Some(fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?.trim().to_string())
+/// Returns the path of the empty file that records `force_unmount=false`.
+fn spare_marker(folder: &Path, mount: &Mount) -> PathBuf {
+    place(folder, mount).with_extension("spare")
+}
+
+fn boot() -> Result<String, String> {
+    let path = "/proc/sys/kernel/random/boot_id";
+    Ok(fs::read_to_string(path).map_err(|error| format!("cannot read {path}: {error}"))?.trim().to_string())
+}
+
+fn read(path: &Path) -> Result<Option<Note>, String> {
+    let Some(text) = if_exists(path, fs::read(path))? else { return Ok(None) };
+    let boot = boot()?;
+    match Note::parse(&text, &boot) {
+        None if text.starts_with(boot.as_bytes()) => Err(format!(
+            "{} is damaged; make sure that the disk is not in use on this node, then remove the file",
+            path.display()
+        )),
+        note => Ok(note),
+    }
 }
 
 /// What is known of that mount since it was made; none: it was not made here in this boot, or is gone.
-pub(super) fn of(mount: &Mount) -> Option<Note> {
-    Note::parse(&fs::read(place(FOLDER.get()?, mount)).ok()?, &boot()?)
+pub(super) fn of(mount: &Mount) -> Result<Option<Note>, String> {
+    FOLDER.get().map_or(Ok(None), |folder| read(&place(folder, mount)))
 }
 
-/// Those of all other mounts.
-pub(super) fn others(mount: &Mount) -> Vec<Note> {
-    let (Some(folder), Some(boot)) = (FOLDER.get(), boot()) else { return Vec::new() };
+/// Returns the notes of all other mounts. Leaving out one that is unreadable can only make this mount count as in use.
+pub(super) fn others(mount: &Mount) -> Result<Vec<Note>, String> {
+    let Some(folder) = FOLDER.get() else { return Ok(Vec::new()) };
     let own = place(folder, mount);
-    let files = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-    files.filter(|path| *path != own).filter_map(|path| Note::parse(&fs::read(path).ok()?, &boot)).collect()
+    let files = list(folder)?.into_iter().filter(|path| *path != own && path.extension().is_none());
+    Ok(files.filter_map(|path| read(&path).ok().flatten()).collect())
+}
+
+/// Returns true if a stop may signal processes. A mount that was removed from the configuration keeps its last setting.
+pub(super) fn may_signal(mount: &Mount) -> bool {
+    let is_unmarked = |folder: &PathBuf| spare_marker(folder, mount).try_exists().is_ok_and(|exists| !exists);
+    mount.policy.map_or_else(|| FOLDER.get().is_none_or(is_unmarked), |policy| policy.force_unmount)
 }
 
 /// Writes it down, if it is not there already.
 pub(super) fn keep(mount: &Mount, note: &Note) {
-    let (Some(folder), Some(boot)) = (FOLDER.get(), boot()) else { return };
-    let (path, text) = (place(folder, mount), note.text(&boot));
-    if fs::read(&path).is_ok_and(|known| known == text) {
-        return;
-    }
-    let fresh = path.with_extension("new");
-    let written =
-        fs::create_dir_all(folder).and_then(|()| fs::write(&fresh, text)).and_then(|()| fs::rename(fresh, path));
-    if let Err(error) = written {
+    let Some(folder) = FOLDER.get() else { return };
+    if let Err(error) = write(folder, mount, note) {
         tracing::warn!(folder = %folder.display(), %error, "cannot note what is mounted");
+    }
+}
+
+fn write(folder: &Path, mount: &Mount, note: &Note) -> std::io::Result<()> {
+    let (path, text) = (place(folder, mount), note.text(&boot().map_err(std::io::Error::other)?));
+    if !fs::read(&path).is_ok_and(|known| known == text) {
+        let fresh = path.with_extension("new");
+        fs::create_dir_all(folder).and_then(|()| fs::write(&fresh, text)).and_then(|()| fs::rename(fresh, path))?;
+    }
+    let marker = spare_marker(folder, mount);
+    match mount.policy.map(|policy| (policy.force_unmount, marker.exists())) {
+        Some((false, false)) => fs::write(marker, ""),
+        Some((true, true)) => fs::remove_file(marker),
+        _ => Ok(()),
     }
 }
 
@@ -124,6 +155,7 @@ pub(super) fn keep(mount: &Mount, note: &Note) {
 pub(super) fn forget(mount: &Mount) {
     if let Some(folder) = FOLDER.get() {
         let _ = fs::remove_file(place(folder, mount));
+        let _ = fs::remove_file(spare_marker(folder, mount));
     }
 }
 

@@ -1,13 +1,13 @@
 //! What the configured device is on this machine.
 
 use super::table::{self, Entry};
-use super::{Mount, blocking, disk, helper};
+use super::{Mount, blocking, disk, helper, if_exists};
 use crate::cancel::Cancel;
 use crate::process::{self, Ending};
 use nix::sys::stat::major;
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::FileTypeExt;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -20,6 +20,8 @@ pub(super) struct Source {
     /// What the mount call gets.
     pub name: String,
     pub kind: Kind,
+    /// The query that failed, if `kind` is incomplete. A mount that is not recognised may then still be this device.
+    pub unanswered: Option<String>,
 }
 
 /// What it is.
@@ -38,6 +40,10 @@ pub(super) enum Kind {
 }
 
 impl Source {
+    fn new(name: String, kind: Kind) -> Source {
+        Source { name, kind, unanswered: None }
+    }
+
     /// Whether no two machines may have it mounted.
     pub fn is_disk(&self) -> bool {
         self.disk().is_some()
@@ -128,113 +134,141 @@ fn same_share(one: &str, other: &str) -> bool {
     one.trim_end_matches('/') == other.trim_end_matches('/')
 }
 
-/// Finds the device.
+/// Finds the device. A query that fails is recorded in [`Source::unanswered`], so that a known mount can still be stopped.
 pub(super) async fn find(mount: &Mount) -> Result<Source, String> {
     let name = match tag(&mount.device) {
         Some((tag, value)) => tagged(tag, value).await,
-        None => Some(mount.device.clone()),
+        None => Ok(Some(mount.device.clone())),
     };
-    let bound = mount.is_bound();
-    let asked = mount.device.clone();
-    let found = blocking(move || match name {
-        Some(name) => of_name(name, bound),
-        None => Source { name: asked, kind: Kind::Missing },
-    });
-    let mut source = found.await?;
-    if let (Some((tag, value)), Kind::Disk(numbers)) = (tag(&mount.device), &mut source.kind) {
-        let directory = mount.directory.clone();
-        let there = blocking(move || {
-            let entries = table::read().ok()?;
-            table::on_top(&entries, &super::resolved(&directory)).map(|entry| entry.device)
-        });
-        let there = there.await?.filter(|device| major(*device) != 0 && !numbers.contains(device));
-        // Several disks may have the tag: a snapshot and its origin, or two paths to one disk that nobody joins.
-        if let Some(device) = there
-            && bears(device, tag, value).await
-        {
-            numbers.insert(device);
+    let (bound, missing) = (mount.is_bound(), Source::new(mount.device.clone(), Kind::Missing));
+    let found = blocking(move || name?.map(|name| of_name(name, bound)).transpose()).await?;
+    let mut source = match found {
+        Ok(source) => source.unwrap_or(missing),
+        // Whatever is at the mount point of a missing source counts as ours, and a bind mount can be nowhere else.
+        Err(_) if bound => missing,
+        Err(why) => Source { unanswered: Some(why), ..missing },
+    };
+    if let (Some((tag, value)), Kind::Disk(_)) = (tag(&mount.device), &source.kind) {
+        match (twin(mount, &source, tag, value).await, &mut source.kind) {
+            (Ok(Some(device)), Kind::Disk(numbers)) => numbers.extend([device]),
+            (Ok(_), _) => {}
+            (Err(why), _) => source.unanswered = Some(why),
         }
     }
     Ok(source)
 }
 
-/// Whether a disk has that tag.
-async fn bears(device: u64, tag: &str, value: &str) -> bool {
-    let Some(path) = disk::path_of(device) else { return false };
+/// Returns the disk at the mount point if it is another one with the same tag: a snapshot and its origin, or two paths to
+/// one disk without multipath.
+async fn twin(mount: &Mount, source: &Source, tag: &str, value: &str) -> Result<Option<u64>, String> {
+    let directory = mount.directory.clone();
+    let there = blocking(move || {
+        let entries = table::read()?;
+        super::resolve(&entries, &directory).map(|directory| table::on_top(&entries, &directory).cloned())
+    });
+    let is_candidate = |entry: &Entry| {
+        major(entry.device) != 0 && !source.numbers().contains(&entry.device) && !source.differs_in_type(entry, mount)
+    };
+    let Some(entry) = there.await??.filter(is_candidate) else { return Ok(None) };
+    let path = disk::path_of(entry.device)
+        .ok_or_else(|| format!("{} at the mount point has no device file", entry.title()))?;
     let name = match tag {
         "PARTUUID" => "PART_ENTRY_UUID",
         "PARTLABEL" => "PART_ENTRY_NAME",
         other => other,
     };
-    let path = path.display().to_string();
-    let Some(blkid) = helper("blkid", &["-p", "-o", "value", "-s", name, &path], BLKID_WITHIN) else { return false };
-    let found = process::run(&blkid, Cancel::never()).await;
-    found.is_ok_and(|found| found.stdout.trim_end_matches('\n').eq_ignore_ascii_case(value.trim_matches('"')))
+    Ok(read_tag(&path, name).await?.eq_ignore_ascii_case(value.trim_matches('"')).then_some(entry.device))
 }
 
-/// `LABEL=data`, or as Heartbeat took it: `-Ldata`, `-Uuuid`.
+/// Returns the value of a tag such as `TYPE`, read from the disk itself. It is empty if the disk has no such tag.
+pub(super) async fn read_tag(disk: &Path, name: &str) -> Result<String, String> {
+    Ok(blkid(&["-p", "-o", "value", "-s", name, &disk.display().to_string()]).await?.unwrap_or_default())
+}
+
+/// Returns the first line that blkid(8) prints, or `None` if it reports that nothing matches.
+async fn blkid(args: &[&str]) -> Result<Option<String>, String> {
+    let mut call = helper("blkid", args, BLKID_WITHIN).ok_or("blkid(8) is not installed")?;
+    // Without its cache, which takes a disk for what lay there a moment ago: the option alone does not switch it off (util-linux
+    // 2.38).
+    call.env.push(("BLKID_FILE".into(), "/dev/null".into()));
+    let found = process::run(&call, Cancel::never()).await.map_err(|error| format!("blkid: {error}"))?;
+    match found.ending {
+        Ending::Exited(0) => Ok(found.stdout.lines().next().map(str::to_owned)),
+        Ending::Exited(2) => Ok(None),
+        Ending::TimedOut { .. } => Err(format!("blkid did not finish within {}", crate::runner::span(BLKID_WITHIN))),
+        _ => Err(format!("blkid failed: {}", found.said)),
+    }
+}
+
+/// `LABEL=data`, or as options of mount(8): `-Ldata`, `-U uuid`, `--label=data`, `--uuid uuid`.
 fn tag(device: &str) -> Option<(&str, &str)> {
-    if let Some(label) = device.strip_prefix("-L") {
-        return Some(("LABEL", label.trim_start()));
-    }
-    if let Some(uuid) = device.strip_prefix("-U") {
-        return Some(("UUID", uuid.trim_start()));
-    }
-    device.split_once('=').filter(|(tag, _)| matches!(*tag, "UUID" | "LABEL" | "PARTUUID" | "PARTLABEL"))
+    let options = [
+        ("-L", "LABEL"),
+        ("--label=", "LABEL"),
+        ("--label ", "LABEL"),
+        ("-U", "UUID"),
+        ("--uuid=", "UUID"),
+        ("--uuid ", "UUID"),
+    ];
+    let by_option =
+        options.into_iter().find_map(|(option, tag)| Some((tag, device.strip_prefix(option)?.trim_start())));
+    by_option.or_else(|| {
+        device.split_once('=').filter(|(tag, _)| matches!(*tag, "UUID" | "LABEL" | "PARTUUID" | "PARTLABEL"))
+    })
 }
 
-fn of_name(name: String, bound: bool) -> Source {
-    let named = |name| Source { name, kind: Kind::Named };
+fn of_name(name: String, bound: bool) -> Result<Source, String> {
     if !name.starts_with('/') {
-        return named(name);
+        return Ok(Source::new(name, Kind::Named));
     }
     // A link of udev may have colons in its name, as a server's share has.
-    let (path, data) = match fs::canonicalize(&name).and_then(|path| Ok((fs::metadata(&path)?, path))) {
-        Ok((data, path)) => (path, data),
-        Err(_) if name.starts_with("//") => return named(name),
-        Err(_) => return Source { name, kind: Kind::Missing },
-    };
+    let found = fs::canonicalize(&name).and_then(|path| Ok((fs::metadata(&path)?, path)));
+    if found.is_err() && name.starts_with("//") {
+        return Ok(Source::new(name, Kind::Named));
+    }
+    let Some((data, path)) = if_exists(Path::new(&name), found)? else { return Ok(Source::new(name, Kind::Missing)) };
+    let mut unanswered = None;
     let kind = if bound {
-        place_of(&path).map_or(Kind::Missing, |(device, root)| Kind::Bound(device, root))
+        place_of(&path)?.map_or(Kind::Missing, |(device, root)| Kind::Bound(device, root))
     } else if data.file_type().is_block_device() {
-        disk::number_of(&path).map_or(Kind::Missing, |number| Kind::Disk(disk::kin(number)))
+        Kind::Disk(disk::kin(data.rdev()).unwrap_or_else(|why| {
+            // Without sysfs, an exclusive open can still prove that nothing uses the disk under any name.
+            unanswered = Some(why).filter(|_| disk::claim(&path) != Ok(disk::Claim::Free));
+            BTreeSet::from([data.rdev()])
+        }))
     } else if data.is_file() {
-        let loops = disk::loops_over(|_, file| file == path);
-        Kind::Image(loops.iter().filter_map(|(name, _)| disk::number_by_name(name)).collect())
+        let loops = disk::loops_over(|_, file| file == path)?;
+        Kind::Image(
+            loops.iter().filter_map(|(name, _)| disk::number_by_name(name).transpose()).collect::<Result<_, _>>()?,
+        )
     } else {
-        return named(name);
+        return Ok(Source::new(name, Kind::Named));
     };
-    Source { name: path.display().to_string(), kind }
+    Ok(Source { name: path.display().to_string(), kind, unanswered })
 }
 
 /// The file system on which a path lies, and the path within that.
-fn place_of(path: &Path) -> Option<(u64, PathBuf)> {
-    let entries = table::read().ok()?;
-    let entry = table::showing(&entries, path)?;
-    let within = path.strip_prefix(&entry.directory).ok()?;
-    // Joining an empty path would add a slash.
-    let root = if within.as_os_str().is_empty() { entry.root.clone() } else { entry.root.join(within) };
-    Some((entry.device, root))
+fn place_of(path: &Path) -> Result<Option<(u64, PathBuf)>, String> {
+    Ok(table::showing(&table::read()?, path).and_then(|entry| {
+        let within = path.strip_prefix(&entry.directory).ok()?;
+        // Joining an empty path would add a slash.
+        let root = if within.as_os_str().is_empty() { entry.root.clone() } else { entry.root.join(within) };
+        Some((entry.device, root))
+    }))
 }
 
 /// The device with a tag: by udev's links, or where there is no udev by blkid(8).
-async fn tagged(tag: &str, value: &str) -> Option<String> {
+async fn tagged(tag: &str, value: &str) -> Result<Option<String>, String> {
     let value = value.trim_matches('"');
     let link = PathBuf::from(format!("/dev/disk/by-{}/{}", tag.to_lowercase(), link_name(value)));
-    if link.exists() {
-        return Some(link.display().to_string());
+    if if_exists(&link, fs::metadata(&link))?.is_some() {
+        return Ok(Some(link.display().to_string()));
     }
     if Path::new("/run/udev/control").exists() {
-        return None;
+        return Ok(None);
     }
-    // Without its cache, which takes a disk for what lay there a moment ago: the option alone does not switch it off (util-linux
-    // 2.38). Of several the one that can be mounted.
-    let tag = format!("{tag}={value}");
-    let mut blkid = helper("blkid", &["-c", "/dev/null", "-l", "-o", "device", "-t", &tag], BLKID_WITHIN)?;
-    blkid.env.push(("BLKID_FILE".into(), "/dev/null".into()));
-    let found = process::run(&blkid, Cancel::never()).await.ok()?;
-    let first = found.stdout.lines().next().filter(|_| found.ending == Ending::Exited(0));
-    first.map(str::to_string)
+    // Of several the one that can be mounted.
+    blkid(&["-c", "/dev/null", "-l", "-o", "device", "-t", &format!("{tag}={value}")]).await
 }
 
 /// A label as udev writes it into the name of a link.
@@ -262,14 +296,14 @@ mod tests {
     fn only_what_is_certainly_something_else_is_not_ours() {
         let nfs = entry("9 1 0:50 / /srv rw - nfs4 10.0.0.9:/data rw");
         let share = |device: &str| {
-            let source = Source { name: device.into(), kind: Kind::Named };
+            let source = Source::new(device.into(), Kind::Named);
             let mount = Mount::new(device, "/srv", "nfs", "");
             (source.is_in(&nfs, &mount), source.is_not(&nfs, &mount))
         };
         assert_eq!(share("10.0.0.9:/data/"), (true, false));
         assert_eq!(share("filer:/data"), (false, false), "the same share by another name of its server");
         assert_eq!(share("filer:/home"), (false, true));
-        let gone = Source { name: "/dev/sdb1".into(), kind: Kind::Missing };
+        let gone = Source::new("/dev/sdb1".into(), Kind::Missing);
         let disk = Mount::new("/dev/sdb1", "/srv", "ext4", "");
         assert!(!gone.is_not(&entry("9 1 8:33 / /srv rw - ext4 /dev/sdc1 rw"), &disk), "a disk that lost its name");
         assert!(gone.is_not(&entry("9 1 0:44 / /srv rw - tmpfs none rw"), &disk));
@@ -279,6 +313,8 @@ mod tests {
     fn tags_are_told_from_names() {
         assert_eq!(tag("-Ldata"), Some(("LABEL", "data")));
         assert_eq!(tag("UUID=0a-b"), Some(("UUID", "0a-b")));
+        assert_eq!(tag("--label my data"), Some(("LABEL", "my data")));
+        assert_eq!(tag("--uuid=0a-b"), Some(("UUID", "0a-b")));
         assert_eq!(tag("server:/a=b"), None);
     }
 }

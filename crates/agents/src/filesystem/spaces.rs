@@ -47,11 +47,12 @@ pub(super) fn all(processes: Vec<Stat>) -> Vec<Space> {
 }
 
 /// Unmounts what has one of these numbers in the namespace of a process; the numbers of what is left there.
+/// Returns `None` if the namespace could not be entered or read.
 ///
 /// On a thread of its own: it never comes back into our namespace.
-pub(super) fn unmount(member: i32, ids: BTreeSet<u64>) -> BTreeSet<u64> {
+pub(super) fn unmount(member: i32, ids: BTreeSet<u64>) -> Option<BTreeSet<u64>> {
     let work = std::thread::spawn(move || leave(member, &ids));
-    work.join().ok().flatten().unwrap_or_default()
+    work.join().ok().flatten()
 }
 
 fn leave(member: i32, ids: &BTreeSet<u64>) -> Option<BTreeSet<u64>> {

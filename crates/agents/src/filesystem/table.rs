@@ -58,7 +58,13 @@ impl Entry {
 pub(super) fn read() -> Result<Vec<Entry>, String> {
     let text =
         fs::read("/proc/self/mountinfo").map_err(|error| format!("cannot read /proc/self/mountinfo: {error}"))?;
-    Ok(parse_all(&text))
+    parse_complete(&text).ok_or_else(|| "/proc/self/mountinfo is empty or has a line that is not understood".to_owned())
+}
+
+/// Parses a whole table. Returns `None` if it is empty or has a malformed line, which might describe the mount in question.
+fn parse_complete(text: &[u8]) -> Option<Vec<Entry>> {
+    let entries: Vec<Entry> = String::from_utf8_lossy(text).lines().map(parse).collect::<Option<_>>()?;
+    (!entries.is_empty()).then_some(entries)
 }
 
 /// That of another process, as it sees it; empty if it is gone.
@@ -158,6 +164,17 @@ mod tests {
         assert_eq!((entry.id, entry.parent, entry.source.as_str()), (36, 35, "/dev/my\tdisk"));
         assert_eq!(entry.peers, BTreeSet::from([1, 2]));
         assert_eq!(unescape("\\9"), "\\9");
+    }
+
+    #[test]
+    fn a_damaged_table_is_not_a_table_without_the_mount() {
+        let root = "1 0 8:1 / / rw - ext4 /dev/sda1 rw\n";
+        assert_eq!(
+            parse_complete(format!("{root}2 1 0:5 / /srv rw - tmpfs  rw\n").as_bytes()).map(|all| all.len()),
+            Some(2)
+        );
+        assert_eq!(parse_complete(format!("{root}2 1 8:17 / /srv rw").as_bytes()), None);
+        assert_eq!(parse_complete(b""), None);
     }
 
     #[test]

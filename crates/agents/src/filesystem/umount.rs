@@ -16,6 +16,10 @@ use std::time::{Duration, Instant};
 
 /// Most time for a holder to end after TERM.
 const TERM_WAIT: Duration = Duration::from_secs(5);
+/// The length of a whole stop with `fast_stop=true`.
+const FAST_STOP: Duration = Duration::from_secs(6);
+/// Network file systems whose pending requests a forced unmount aborts.
+const FORCEABLE: [&str; 6] = ["nfs", "nfs4", "efs", "cifs", "smb3", "smbfs"];
 /// Time kept at the end to say what happened before the operation's own deadline does.
 const LAST_WORDS: Duration = Duration::from_millis(200);
 /// Nobody is ended who is gone by himself so soon, as `df` and `ls` are.
@@ -35,7 +39,7 @@ pub(super) async fn stop(mount: &Mount, deadline: Instant, remark: &mut Option<S
                 return Err(format!("{} is the root directory of this node: it stays", mount.title()));
             }
             let lost = Target::of_lost(note, disks);
-            target(lost, &entry, &table::read()?, &notes::others(mount))
+            target(lost, &entry, &table::read()?, &notes::others(mount)?)
         }
         (State::Held, Some(note)) => Target::of_lost(note, disks),
         (State::Elsewhere(entry), _) => return Err(elsewhere(mount, &entry)),
@@ -51,7 +55,7 @@ pub(super) async fn stop(mount: &Mount, deadline: Instant, remark: &mut Option<S
 /// Why a disk is still in use here though our mount of it is gone; none: it is free, or used by another mount of ours.
 pub(super) fn is_held(note: &Note, entries: &[Entry], others: &[Note]) -> Result<Option<String>, String> {
     let Some(disk) = note.disk.as_ref().filter(|_| !shares_disk(note, entries, others)) else { return Ok(None) };
-    Ok(match disk::claim_of_any(disk)? {
+    Ok(match disk::claim_of_any(disk, note.device)? {
         disk::Claim::Free => None,
         disk::Claim::Mounted => Some("it is unmounted here, but its disk is still in use".into()),
         disk::Claim::Below(names) => Some(format!("{} on its disk is in use", names.join(", "))),
@@ -93,6 +97,8 @@ struct Clearing<'a> {
     end: Instant,
     patience: Duration,
     last_resort_at: Instant,
+    /// False with `force_unmount=false`.
+    may_signal: bool,
     /// Who got TERM, and when.
     asked: BTreeMap<census::Stat, Instant>,
     killed: BTreeSet<census::Stat>,
@@ -104,11 +110,14 @@ struct Clearing<'a> {
 
 impl Clearing<'_> {
     fn new(mount: &Mount, target: Target, deadline: Instant) -> Clearing<'_> {
+        let (now, fast_stop) = (Instant::now(), mount.policy.and_then(|policy| policy.fast_stop));
+        let deadline = if fast_stop == Some(true) { deadline.min(now + FAST_STOP) } else { deadline };
         let end = deadline.checked_sub(LAST_WORDS).unwrap_or(deadline);
-        let now = Instant::now();
-        let patience = TERM_WAIT.min(end.saturating_duration_since(now) / 2);
+        let half = end.saturating_duration_since(now) / 2;
+        let patience = if fast_stop.is_some() { half } else { TERM_WAIT.min(half) };
+        let (last_resort_at, may_signal) = (now + patience / 2, notes::may_signal(mount));
         let (asked, killed, loops, done) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new(), Vec::new());
-        Clearing { mount, target, end, patience, last_resort_at: now + patience / 2, asked, killed, loops, done }
+        Clearing { mount, target, end, patience, last_resort_at, may_signal, asked, killed, loops, done }
     }
 
     /// Until all of it is gone and the disk is free.
@@ -136,7 +145,9 @@ impl Clearing<'_> {
     /// One round: what lies on it first, then itself.
     async fn unmount(&mut self) -> Result<Left, String> {
         let (mount, target) = (self.mount.clone(), self.target.clone());
-        let (left, done) = blocking(move || round(&mount, &target)).await??;
+        // Aborting requests can lose writes, so the file system first gets time to become idle.
+        let force = FORCEABLE.contains(&mount.fstype.as_str()) && Instant::now() >= self.last_resort_at;
+        let (left, done) = blocking(move || round(&mount, &target, force)).await??;
         self.done.extend(done);
         Ok(left)
     }
@@ -159,7 +170,7 @@ impl Clearing<'_> {
             }
         }
         for (name, file) in &found.loops {
-            self.target.more.extend(disk::number_by_name(name));
+            self.target.more.extend(disk::number_by_name(name).ok().flatten());
             // One that is in use goes when it is not any more.
             if self.helped("losetup", &["-d", &format!("/dev/{name}")]).await {
                 self.loops.insert(name.clone(), file.clone());
@@ -171,12 +182,16 @@ impl Clearing<'_> {
         }
         for (member, members, ids) in found.copies.iter().filter(|_| self.target.whole) {
             let (member, ids) = (*member, ids.clone());
-            if blocking(move || spaces::unmount(member, ids)).await?.is_empty() {
+            let Some(left) = blocking(move || spaces::unmount(member, ids)).await? else { continue };
+            if left.is_empty() {
                 self.done.push(format!("unmounted in the mount namespace of {}", census::names(members)));
             } else if found.processes.is_empty() && Instant::now() >= self.last_resort_at {
                 // Nobody there has anything open, and it cannot be taken from them: the disk is free when they are gone.
                 targets.extend(members.iter().cloned());
             }
+        }
+        if !self.may_signal {
+            return Ok(());
         }
         let now = Instant::now();
         let is_due = |stat: &census::Stat| self.asked.get(stat).is_some_and(|at| now >= *at + self.patience);
@@ -208,7 +223,9 @@ impl Clearing<'_> {
     fn told(&self) -> String {
         let mut told = self.done.clone();
         // Its name may be another file's by now.
-        let is_gone = |name: &str, file: &Path| disk::loops_over(|other, of| (other, of) == (name, file)).is_empty();
+        let is_gone = |name: &str, file: &Path| {
+            disk::loops_over(|other, of| (other, of) == (name, file)).is_ok_and(|loops| loops.is_empty())
+        };
         let gone = self.loops.iter().filter(|(name, file)| is_gone(name, file));
         told.extend(gone.map(|(name, file)| format!("{name} over {} taken away", file.display())));
         let asked: Vec<census::Stat> = self.asked.keys().cloned().collect();
@@ -240,13 +257,16 @@ impl Clearing<'_> {
         if parts.len() == 1 {
             parts.push("no process here holds it: look for NFS exports (exportfs -v)".into());
         }
+        if !self.may_signal {
+            parts.push("no process was signalled because of force_unmount=false".into());
+        }
         parts.extend(Some(self.told()).filter(|told| !told.is_empty()));
         format!("cannot unmount {}: {}", self.mount.title(), parts.join("; "))
     }
 }
 
 /// Unmounts what can be, the last mounted first, up to the first that is busy. Also what that was, beside the mount itself.
-fn round(mount: &Mount, target: &Target) -> Result<(Left, Vec<String>), String> {
+fn round(mount: &Mount, target: &Target, force: bool) -> Result<(Left, Vec<String>), String> {
     let entries = table::read()?;
     let ids = target.ids(&entries, true);
     let mut done = Vec::new();
@@ -255,7 +275,9 @@ fn round(mount: &Mount, target: &Target) -> Result<(Left, Vec<String>), String> 
         if entry.directory.parent().is_none() {
             continue;
         }
-        match umount2(&entry.directory, MntFlags::UMOUNT_NOFOLLOW) {
+        let mut flags = MntFlags::UMOUNT_NOFOLLOW;
+        flags.set(MntFlags::MNT_FORCE, force && entry.id == target.note.id);
+        match umount2(&entry.directory, flags) {
             // Not mounted any more: somebody else did it.
             Err(Errno::EINVAL | Errno::ENOENT) => {}
             Ok(()) if entry.id == target.note.id => {}
@@ -268,6 +290,6 @@ fn round(mount: &Mount, target: &Target) -> Result<(Left, Vec<String>), String> 
     if let Some(entry) = entries.iter().find(|entry| ids.contains(&entry.id) && entry.directory.parent().is_some()) {
         return Ok((Left::Busy(format!("{} is still mounted", entry.directory.display())), done));
     }
-    let held = is_held(&target.note, &entries, &notes::others(mount))?;
+    let held = is_held(&target.note, &entries, &notes::others(mount)?)?;
     Ok((held.map_or(Left::Nothing, Left::Busy), done))
 }

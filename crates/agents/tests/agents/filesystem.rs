@@ -57,9 +57,9 @@ fn what_is_in_the_way_is_named() {
     in_own_mounts(async {
         let site = Site::new();
         let here = place(&site, "here");
-        let missing = site.file("missing");
-        let said = message(site.run(filesystem(OpAction::Start, "tmpfs", &missing, "tmpfs", "")).await);
-        assert!(said.contains("does not exist") && said.contains("mkdir -p"), "{said}");
+        let said =
+            message(site.run(filesystem(OpAction::Start, "tmpfs", Path::new("/proc/missing"), "tmpfs", "")).await);
+        assert!(said.contains("cannot create mount point /proc/missing"), "{said}");
         let said = message(site.run(filesystem(OpAction::Start, "/dev/nonesuch", &here, "ext4", "")).await);
         assert!(said.contains("/dev/nonesuch does not exist"), "{said}");
         let said = message(site.run(filesystem(OpAction::Start, "UUID=no-such-thing", &here, "ext4", "")).await);

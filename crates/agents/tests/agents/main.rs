@@ -12,6 +12,7 @@ mod disks;
 mod doubts;
 mod fence;
 mod filesystem;
+mod mount_guards;
 mod ocf;
 mod scripts;
 mod services;

@@ -2,10 +2,10 @@
 
 use super::shared::of_words;
 use super::{Token, definitions};
-use crate::haresources::{Nodes, Reader};
+use crate::haresources::{Nodes, Param, Reader};
 use crate::lex::Word;
 use crate::report::{Report, error, note, warning};
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -13,7 +13,9 @@ use core::time::Duration;
 use hearth_placement::{
     Agent, Complaint, Constraint, Level, Meta, Model, Operation, Primitive, Role, Rules, Unit, Wish,
 };
-use hearth_types::{GroupId, GroupSpec, NodeName, OpTimeouts, ResourceId, ResourceSpec, copy_name, promoted_name};
+use hearth_types::{
+    AgentClass, GroupId, GroupSpec, NodeName, OpTimeouts, ResourceId, ResourceSpec, copy_name, promoted_name,
+};
 
 /// Complaints of agents.
 const AGENTS: [&str; 2] = ["unknown-script", "foreign-resource"];
@@ -71,11 +73,18 @@ pub(crate) fn resources(text: &str, nodes: Nodes<'_>, mut reader: Reader<'_>, gr
     }
     unknown_nodes(&model, nodes, reader.report);
     let beside = groups.clone();
+    let by_id: BTreeMap<usize, &[Token]> =
+        all.iter().filter_map(|words| Some((words.get(1)?.span.start, words.as_slice()))).collect();
     for unit in &model.units {
         let meta = unit.meta(&model.defaults);
-        let specs: Option<Vec<ResourceSpec>> =
-            unit.running(&model.defaults).iter().map(|member| spec(member, &model.operations, &mut reader)).collect();
-        let Some(specs) = specs else { continue };
+        let clone = unit.clone.as_ref().map(|_| &meta);
+        let build = |member: &Primitive| {
+            let tokens = by_id.get(&member.id.at.start).copied().unwrap_or_default();
+            spec(member, tokens, clone, &model.operations, &mut reader)
+        };
+        // Collected first, so that one refused member does not hide the errors of the next.
+        let specs: Vec<Option<ResourceSpec>> = unit.running(&model.defaults).iter().map(build).collect();
+        let Some(specs) = specs.into_iter().collect::<Option<Vec<_>>>() else { continue };
         stands_in_both(unit, &specs, &beside, reader.report);
         match &unit.clone {
             None => {
@@ -151,15 +160,44 @@ fn name_of(agent: &Agent) -> String {
     }
 }
 
-fn spec(member: &Primitive, defaults: &Operation, reader: &mut Reader<'_>) -> Option<ResourceSpec> {
+/// Builds the resource of a primitive. `tokens` is its definition, and `clone` the meta attributes of the clone around it.
+fn spec(
+    member: &Primitive,
+    tokens: &[Token],
+    clone: Option<&Meta>,
+    defaults: &Operation,
+    reader: &mut Reader<'_>,
+) -> Option<ResourceSpec> {
     let word = Word { text: &member.id.text, span: member.id.at.clone() };
-    let params = member.params.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    let mut spec = reader.told(&word, &name_of(&member.agent), "", params)?;
+    let spans: BTreeMap<&str, _> = tokens.iter().rev().map(|token| (token.text.as_str(), &token.span)).collect();
+    let param = |text: String| {
+        // A parameter from a template is not among the tokens.
+        let span = spans.get(text.as_str()).map_or(&word.span, |span| *span).clone();
+        Param { text, span }
+    };
+    let params: Vec<Param> = member.params.iter().map(|(name, value)| param(format!("{name}={value}"))).collect();
+    let mut spec = reader.build(&word, &name_of(&member.agent), "", &params, clone)?;
+    if spec.class == AgentClass::Native {
+        warn_of_monitor_depth(tokens, reader.report);
+    }
     spec.timeouts = timeouts(member, defaults, spec.timeouts, ["start", "stop"]);
     let halves = member.operations.iter().filter(|it| matches!(&*it.action, "migrate_to" | "migrate_from"));
     spec.timeouts.migrate = halves.filter_map(|half| half.timeout).max();
     spec.monitor = period(member, false).or(spec.monitor);
     Some(spec)
+}
+
+/// Warns about `op monitor OCF_CHECK_LEVEL=N` on a native resource, whose monitor has only one depth.
+fn warn_of_monitor_depth(tokens: &[Token], report: &mut Report) {
+    for token in tokens.iter().skip_while(|token| token.text != "op") {
+        let Some((name @ ("OCF_CHECK_LEVEL" | "depth"), level)) = token.text.split_once('=') else { continue };
+        if level.parse::<u32>().is_ok_and(|level| level > 0) {
+            let title = format!("`{name}` has no effect: the native agent has only one kind of monitor");
+            let help =
+                format!("to run the real agent and its deeper monitor, write OCF_CHECK_LEVEL={level} under `params`");
+            report.push(warning("ignored-parameter", token.span.clone(), title).help(help));
+        }
+    }
 }
 
 fn timeouts(member: &Primitive, defaults: &Operation, usual: OpTimeouts, [start, stop]: [&str; 2]) -> OpTimeouts {

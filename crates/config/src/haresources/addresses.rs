@@ -1,25 +1,28 @@
 //! Addresses as haresources writes them: `IP/PREFIX/INTERFACE/BROADCAST`.
 
-use super::{Reader, within};
+use super::{Draft, Reader, within};
 use crate::Environment;
 use crate::address::reachable;
 use crate::ha_cf::no_address;
 use crate::lex::Word;
 use crate::report::{error, warning};
 use alloc::borrow::ToOwned;
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr};
 use core::ops::Range;
-use hearth_types::{AddressSpec, ResourceKind};
+use hearth_types::{AddressSpec, AgentClass, ResourceKind};
 
 /// What people put around and between words.
 pub(super) const SIGNS: [char; 4] = ['"', '\'', ',', ';'];
 
+/// The longest `INTERFACE:LABEL` that the kernel accepts.
+const LABEL_BYTES: usize = 15;
+
 impl Reader<'_> {
-    pub(super) fn address(&mut self, word: &Word<'_>, text: &str, owns: &mut BTreeSet<String>) -> Option<ResourceKind> {
+    /// Builds an address from its short form, `text`.
+    pub(super) fn address(&mut self, word: &Word<'_>, agent: &str, text: &str) -> Option<Draft> {
         let spec = match address_spec(text) {
             Ok(spec) => spec,
             Err(why) => {
@@ -29,12 +32,26 @@ impl Reader<'_> {
                 return None;
             }
         };
+        let remedy = format!("name the interface: {}/PREFIX/INTERFACE", spec.ip);
+        self.address_draft(word, agent, [text.to_owned()].into(), spec, &remedy)
+    }
+
+    /// Checks an address in either form. `remedy` explains how to name its interface in that form.
+    pub(super) fn address_draft(
+        &mut self,
+        word: &Word<'_>,
+        agent: &str,
+        args: Vec<String>,
+        spec: AddressSpec,
+        remedy: &str,
+    ) -> Option<Draft> {
+        self.check_address_parts(word, &spec, remedy)?;
         if spec.prefix.is_some_and(|length| is_of_all(spec.ip, length)) {
             let title = format!("{} is the address of the network itself, or of all its machines", spec.ip);
             let told = warning("network-address", word.span.clone(), title).label("most machines do not talk to it");
             self.report.push(told.help("write a free address of that network"));
         }
-        owns.insert(format!("address:{}", spec.ip));
+        let owns = [format!("address:{}", spec.ip)].into();
         match spec.interface.as_deref() {
             _ if !self.is_able => {}
             Some(name) if self.environment.interface(name).is_none() => {
@@ -44,11 +61,61 @@ impl Reader<'_> {
             None if !reachable(spec.ip, self.environment) => {
                 let title = format!("no interface of this machine has a network with {}", spec.ip);
                 let wrong = warning("address-elsewhere", word.span.clone(), title).label("could not start here now");
-                self.report.push(wrong.help(format!("name the interface: {}/PREFIX/INTERFACE", spec.ip)));
+                self.report.push(wrong.help(remedy));
             }
             _ => {}
         }
-        Some(ResourceKind::Address(spec))
+        Some(Draft {
+            class: AgentClass::Native,
+            agent: agent.to_owned(),
+            args,
+            kind: ResourceKind::Address(spec),
+            owns,
+        })
+    }
+
+    /// Reports parts that the real agents reject or that have no effect. Returns `None` if the address could never start.
+    fn check_address_parts(&mut self, word: &Word<'_>, spec: &AddressSpec, remedy: &str) -> Option<()> {
+        let mut warn =
+            |code, title: String, help: &str| self.report.push(warning(code, word.span.clone(), title).help(help));
+        let ip = spec.ip;
+        if spec.prefix == Some(0) {
+            warn(
+                "bad-parameter",
+                format!("prefix length 0 makes every address a neighbour of {ip}"),
+                "write the network's prefix length",
+            );
+        }
+        if spec.broadcast.is_some_and(|broadcast| broadcast.is_ipv6() || ip.is_ipv6()) {
+            warn(
+                "ignored-parameter",
+                format!("the broadcast address of {ip} has no effect: only IPv4 has broadcasts"),
+                "remove it",
+            );
+        }
+        match (ip, &spec.label) {
+            (IpAddr::V6(_), Some(_)) => {
+                warn(
+                    "ignored-parameter",
+                    format!("the label (iflabel) of {ip} has no effect: only IPv4 has labels"),
+                    "remove it",
+                );
+            }
+            (IpAddr::V4(_), Some(label))
+                if spec.interface.as_ref().map_or(1, String::len) + 1 + label.len() > LABEL_BYTES =>
+            {
+                let title = format!(
+                    "the label (iflabel) `{label}` is too long: INTERFACE:LABEL may have {LABEL_BYTES} characters"
+                );
+                self.report.push(error("bad-address", word.span.clone(), title).help("shorten the label"));
+                return None;
+            }
+            _ => {}
+        }
+        if spec.interface.is_none() && matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local()) {
+            warn("bad-parameter", format!("{ip} is link-local and cannot start without an interface"), remedy);
+        }
+        Some(())
     }
 }
 
@@ -70,7 +137,7 @@ pub(crate) fn interface_missing(span: Range<usize>, name: &str, environment: &dy
         .nearest(name, names.iter().map(String::as_str))
 }
 
-fn address_spec(text: &str) -> Result<AddressSpec, String> {
+pub(super) fn address_spec(text: &str) -> Result<AddressSpec, String> {
     let parts: Vec<&str> = text.split('/').collect();
     if text.is_empty() {
         return Err("there is no address".to_string());
@@ -88,10 +155,7 @@ fn address_spec(text: &str) -> Result<AddressSpec, String> {
     match parts.get(2) {
         None | Some(&"") => {}
         Some(part) if part.starts_with(|c: char| c.is_ascii_digit()) => broadcast = Some(part),
-        Some(part) => {
-            let (name, label) = part.split_once(':').map_or((*part, None), |(name, label)| (name, Some(label)));
-            (spec.interface, spec.label) = (Some(name.to_owned()), label.map(str::to_owned));
-        }
+        Some(part) => (spec.interface, spec.label) = split_label(part),
     }
     if parts.len() > 4 {
         return Err("too many `/` parts".to_string());
@@ -102,6 +166,12 @@ fn address_spec(text: &str) -> Result<AddressSpec, String> {
     Ok(spec)
 }
 
+/// Splits `INTERFACE[:LABEL]`. The interface may be empty.
+pub(super) fn split_label(text: &str) -> (Option<String>, Option<String>) {
+    let (name, label) = text.split_once(':').map_or((text, None), |(name, label)| (name, Some(label)));
+    ((!name.is_empty()).then(|| name.to_owned()), label.map(str::to_owned))
+}
+
 /// Whether no single machine can have that address: the first or last one of its network.
 fn is_of_all(ip: IpAddr, length: u8) -> bool {
     let IpAddr::V4(ip) = ip else { return false };
@@ -109,7 +179,7 @@ fn is_of_all(ip: IpAddr, length: u8) -> bool {
     length < 31 && (u32::from(ip) & hosts == 0 || u32::from(ip) & hosts == hosts)
 }
 
-fn prefix(mask: &str, ip: IpAddr) -> Option<u8> {
+pub(super) fn prefix(mask: &str, ip: IpAddr) -> Option<u8> {
     if let Ok(dotted) = mask.parse::<Ipv4Addr>() {
         let bits = u32::from(dotted);
         return (ip.is_ipv4() && bits.count_ones() == bits.leading_ones()).then(|| bits.count_ones() as u8);

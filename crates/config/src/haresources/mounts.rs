@@ -1,12 +1,14 @@
 //! `Filesystem::DEVICE::DIRECTORY::TYPE::OPTIONS`.
 
-use super::{Reader, strange, within};
+use super::{Draft, Reader, strange, within};
 use crate::lex::Word;
 use crate::report::{error, nearest, similar, warning};
+use alloc::borrow::ToOwned;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
-use hearth_types::ResourceKind;
+use alloc::vec::Vec;
+use hearth_types::{AgentClass, ResourceKind};
 
 /// Types of file systems that people mount from a disk, a server or memory.
 const FILE_SYSTEMS: &[&str] = &[
@@ -60,50 +62,82 @@ const FILE_SYSTEMS: &[&str] = &[
     "gpfs",
 ];
 
+/// The values of a mount, from either form.
+pub(super) struct MountWords<'a> {
+    pub(super) device: &'a str,
+    pub(super) directory: &'a str,
+    pub(super) fstype: Word<'a>,
+    pub(super) options: &'a str,
+    /// Help that shows how this form is written.
+    pub(super) form: &'static str,
+}
+
+/// Returns what a mount owns exclusively.
+pub(super) fn mount_keys(device: &str, directory: &str) -> BTreeSet<String> {
+    let mut keys = BTreeSet::from([format!("mount:{directory}")]);
+    // A share of a server, or tmpfs, may be mounted in two places; a disk may not.
+    if device.contains('=') || (device.starts_with('/') && !device.starts_with("//")) {
+        keys.insert(format!("device:{device}"));
+    }
+    keys
+}
+
 impl Reader<'_> {
-    pub(super) fn filesystem(
-        &mut self,
-        word: &Word<'_>,
-        args: &[String],
-        owns: &mut BTreeSet<String>,
-    ) -> Option<ResourceKind> {
-        let [device, directory, ..] = args else {
+    /// Builds a mount from its short form, `text`.
+    pub(super) fn filesystem(&mut self, word: &Word<'_>, text: &str) -> Option<Draft> {
+        let parts: Vec<&str> = text.split("::").collect();
+        let [device, directory, ..] = parts[..] else {
             let wrong = error("bad-filesystem", word.span.clone(), "Filesystem needs a device and a directory");
             self.report.push(wrong.help("write: Filesystem::/dev/sdb1::/srv::ext4"));
             return None;
         };
-        if let Some((title, help)) = strange::no_mount(device, directory, args.get(2).map_or("", String::as_str)) {
-            self.report.push(error("bad-filesystem", word.span.clone(), title).help(help));
-            return None;
+        let part = |index: usize| parts.get(index).copied().unwrap_or_default();
+        let at = word.text.match_indices("::").nth(2).map(|(at, mark)| at + mark.len());
+        let fstype = Word { text: part(2), span: within(word, at, part(2)) };
+        let form = "write: Filesystem::DEVICE::DIRECTORY::TYPE::OPTIONS, such as Filesystem::/dev/sdb1::/srv::ext4";
+        let words = MountWords { device, directory, fstype, options: part(3), form };
+        let draft = self.mount_draft(word, parts.iter().map(|part| (*part).to_owned()).collect(), &words)?;
+        if parts.iter().skip(4).any(|part| !part.is_empty()) {
+            let title = "Filesystem takes four arguments; everything after the options has no effect";
+            let help = "separate options with commas; for other parameters, or a value that contains `::`, write \
+                        ocf:heartbeat:Filesystem::NAME=VALUE::NAME=VALUE";
+            self.report.push(warning("ignored-parameter", word.span.clone(), title).help(help));
         }
-        // A share of a server, or tmpfs, may be mounted in two places; a disk may not.
-        if device.contains('=') || (device.starts_with('/') && !device.starts_with("//")) {
-            owns.insert(format!("device:{device}"));
-        }
-        owns.insert(format!("mount:{directory}"));
-        if let Some(fstype) = args.get(2) {
-            self.fstype(word, fstype)?;
-        }
-        let more = |index: usize| args.get(index).cloned().unwrap_or_default();
-        let (device, directory) = (device.clone(), directory.clone());
-        Some(ResourceKind::Filesystem { device, directory, fstype: more(2), options: more(3) })
+        Some(draft)
     }
 
-    /// The third word is the type, which mount is told as it is. None: refused.
-    fn fstype(&mut self, word: &Word<'_>, fstype: &str) -> Option<()> {
+    /// Checks a mount in either form.
+    pub(super) fn mount_draft(&mut self, word: &Word<'_>, args: Vec<String>, words: &MountWords<'_>) -> Option<Draft> {
+        let MountWords { device, directory, fstype, options, form } = words;
+        if let Some(title) = strange::no_mount(device, directory, fstype.text) {
+            self.report.push(error("bad-filesystem", word.span.clone(), title).help(form));
+            return None;
+        }
+        self.fstype(fstype)?;
+        let owns = mount_keys(device, directory);
+        let [device, directory, fstype, options] = [*device, *directory, fstype.text, *options].map(str::to_owned);
+        let kind = ResourceKind::Filesystem { device, directory, fstype, options };
+        Some(Draft { class: AgentClass::Native, agent: "Filesystem".to_owned(), args, kind, owns })
+    }
+
+    /// Checks the type, which mount receives as it is. Returns `None` after reporting an error.
+    fn fstype(&mut self, word: &Word<'_>) -> Option<()> {
+        let fstype = word.text;
         let known = |name: &str| {
             let plain = name.split('.').next().unwrap_or(name);
             name.is_empty() || FILE_SYSTEMS.contains(&plain) || self.environment.mounts(name)
         };
         let Some(wrong) = fstype.split(',').find(|name| !known(name)) else { return Some(()) };
-        let at = word.text.match_indices("::").nth(2).map(|(at, mark)| at + mark.len());
-        let span = within(word, at.map(|at| at + fstype.find(wrong).unwrap_or(0)), wrong);
+        // A quoted value, or one from a template, has no location of its own that a fix could replace.
+        let is_verbatim = self.text.get(word.span.clone()) == Some(fstype);
+        let span = within(word, fstype.find(wrong).filter(|_| is_verbatim), wrong);
         let title = format!("`{wrong}` is no type of file system");
         let names = || FILE_SYSTEMS.iter().copied();
         match nearest(wrong, names()).or_else(|| similar(wrong, names())) {
             Some(meant) => {
                 let wrong = error("unknown-fstype", span, title).label("mount would fail");
-                self.report.push(wrong.help(format!("did you mean `{meant}`?")).fix(meant));
+                let wrong = wrong.help(format!("did you mean `{meant}`?"));
+                self.report.push(if is_verbatim { wrong.fix(meant) } else { wrong });
                 None
             }
             None if !self.is_able => Some(()),

@@ -116,20 +116,22 @@ fn no_address(word: &Word<'_>) -> Option<Complaint> {
     })
 }
 
-/// Why a file system cannot be mounted like this on any machine, and what to write.
-pub(super) fn no_mount(device: &str, directory: &str, fstype: &str) -> Option<(String, &'static str)> {
-    const FORM: &str = "write: Filesystem::DEVICE::DIRECTORY::TYPE::OPTIONS, such as Filesystem::/dev/sdb1::/srv::ext4";
+/// Returns why no node could mount a file system with these values.
+pub(super) fn no_mount(device: &str, directory: &str, fstype: &str) -> Option<String> {
     let on_disk = ON_DISKS.contains(&fstype);
+    if directory.is_empty() || (device.is_empty() && !matches!(fstype, "tmpfs" | "ramfs")) {
+        return Some("Filesystem needs a device and a directory".to_string());
+    }
     // Memory can be mounted below /dev.
     if directory.starts_with("/dev/") && device.starts_with('/') && !device.starts_with("/dev/") {
-        return Some((format!("`{directory}` stands where the directory belongs"), FORM));
+        return Some(format!("`{directory}` stands where the directory belongs"));
     }
     if !directory.starts_with('/') {
-        return Some((format!("the directory `{directory}` does not begin with `/`"), FORM));
+        return Some(format!("the directory `{directory}` does not begin with `/`"));
     }
     if device.starts_with(':') || (on_disk && !device.starts_with('-') && !device.contains(['/', '='])) {
-        return Some((format!("`{device}` is no disk"), FORM));
+        return Some(format!("`{device}` is no disk"));
     }
     let option = fstype.split(',').find(|name| OPTIONS.contains(name))?;
-    Some((format!("`{option}` is an option, and stands where the type of the file system belongs"), FORM))
+    Some(format!("`{option}` is an option, and stands where the type of the file system belongs"))
 }

@@ -39,6 +39,9 @@ impl Environment for Machine {
     fn text(&self, _: &str) -> Result<String, String> {
         Err("no such file".into())
     }
+    fn mounts(&self, _: &str) -> bool {
+        false
+    }
     fn is_local_address(&self, address: IpAddr) -> bool {
         address.is_loopback()
     }

@@ -1,0 +1,113 @@
+//! Prepares a mount: the mount point, the disk's cache, and fsck where the file system has no journal.
+
+use super::source::{self, Kind, Source};
+use super::{Mount, blocking, helper, table};
+use crate::cancel::Cancel;
+use crate::process::{self, Ending};
+use nix::errno::Errno;
+use nix::fcntl::{OFlag, PosixFadviseAdvice, open, posix_fadvise};
+use nix::sys::stat::{Mode, SFlag};
+use std::fs::{DirBuilder, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+use std::time::Instant;
+
+/// Types that recover from a crash by themselves, or that several nodes mount at once.
+const NO_FSCK: &[&str] = &[
+    "ext3", "ext4", "ext4dev", "reiserfs", "reiser4", "nss", "xfs", "jfs", "vfat", "fat", "btrfs", "bcachefs", "ocfs2",
+    "gfs2", "gpfs", "lustre", "zfs", "cvfs", "none",
+];
+
+/// The lowest exit code by which fsck reports errors that it did not correct.
+const FSCK_UNCORRECTED: i32 = 4;
+
+/// Does everything that must precede the mount call.
+pub(super) async fn run(mount: &Mount, source: &Source, deadline: Instant) -> Result<(), String> {
+    let disk = source.disk().filter(|_| matches!(source.kind, Kind::Disk(_)));
+    let (wanted, cached) = (mount.clone(), disk.map(Path::to_path_buf));
+    blocking(move || {
+        cached.iter().for_each(|disk| drop_cache(disk));
+        make_mount_point(&wanted).and_then(|()| refuse_to_hide(&wanted))
+    })
+    .await??;
+    let may_write = mount.policy.unwrap_or_default().run_fsck && !mount.has_option("ro");
+    match disk.filter(|_| may_write) {
+        Some(disk) => fsck(mount, disk, deadline).await,
+        None => Ok(()),
+    }
+}
+
+/// Discards blocks that were cached before another node wrote to the disk. The kernel keeps them while any process has the
+/// disk open. A disk that cannot be opened is left for the mount call to report.
+fn drop_cache(disk: &Path) {
+    if let Ok(file) = open(disk, OFlag::O_RDONLY | OFlag::O_NONBLOCK | OFlag::O_CLOEXEC, Mode::empty()) {
+        let _ = posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
+    }
+}
+
+fn make_mount_point(mount: &Mount) -> Result<(), String> {
+    let directory = mount.directory.display();
+    // Not fs::metadata: that would have systemd mount what waits for somebody to look.
+    match nix::sys::stat::stat(&mount.directory) {
+        Ok(data) if SFlag::from_bits_truncate(data.st_mode) & SFlag::S_IFMT == SFlag::S_IFDIR => Ok(()),
+        // A file can be bound over a file.
+        Ok(_) if mount.is_bound() => Ok(()),
+        Ok(_) => Err(format!("mount point {directory} is not a directory")),
+        Err(Errno::ENOENT) => create(mount).map_err(|error| format!("cannot create mount point {directory}: {error}")),
+        Err(errno) => Err(format!("mount point {directory}: {}", errno.desc())),
+    }
+}
+
+/// Creates the mount point with its parents: a directory, or an empty file if a file is to be bound there.
+fn create(mount: &Mount) -> io::Result<()> {
+    let make = |path: &Path| DirBuilder::new().recursive(true).mode(0o755).create(path);
+    match mount.directory.parent().filter(|_| mount.is_bound() && !Path::new(&mount.device).is_dir()) {
+        Some(parent) => make(parent).and_then(|()| File::create_new(&mount.directory)).map(drop),
+        None => make(&mount.directory),
+    }
+}
+
+/// Fails if something is mounted below the mount point. The new mount would hide it, and it could no longer be unmounted.
+fn refuse_to_hide(mount: &Mount) -> Result<(), String> {
+    let entries = table::read()?;
+    let directory = super::resolve(&entries, &mount.directory)?;
+    let parent = table::showing(&entries, &directory).map(|entry| entry.id);
+    match entries.iter().find(|entry| Some(entry.parent) == parent && entry.directory.starts_with(&directory)) {
+        Some(entry) => Err(format!(
+            "cannot mount {}: it would hide {}, which is mounted on {}; unmount that first",
+            mount.title(),
+            entry.title(),
+            entry.directory.display()
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Runs `fsck -p` unless the type needs no check.
+async fn fsck(mount: &Mount, disk: &Path, deadline: Instant) -> Result<(), String> {
+    let fstype = match mount.fstype.as_str() {
+        written if !matches!(written, "" | "auto") && !written.contains(',') => written.to_owned(),
+        _ => source::read_tag(disk, "TYPE").await?,
+    };
+    // If the disk holds no file system that blkid knows, the mount call reports that.
+    if fstype.is_empty() || NO_FSCK.contains(&fstype.as_str()) {
+        return Ok(());
+    }
+    let (disk, left) = (disk.display().to_string(), deadline.saturating_duration_since(Instant::now()));
+    let failure = |why: &str| format!("{} was not mounted: {why}", mount.title());
+    let call = helper("fsck", &["-T", "-t", &fstype, &disk, "--", "-p"], left);
+    let call = call.ok_or_else(|| failure("fsck(8) is not installed; install it, or set run_fsck=no"))?;
+    let finished = process::run(&call, Cancel::never()).await.map_err(|error| failure(&error.to_string()))?;
+    match finished.ending {
+        Ending::Exited(code) if code < FSCK_UNCORRECTED => Ok(()),
+        Ending::Exited(code) => Err(failure(&format!(
+            "fsck exited with {code}; repair the file system on one node only: {}",
+            finished.said
+        ))),
+        Ending::TimedOut { .. } => {
+            Err(failure("fsck did not finish in time; raise the start timeout, or set run_fsck=no"))
+        }
+        _ => Err(failure(&format!("fsck was killed: {}", finished.said))),
+    }
+}

@@ -1,0 +1,37 @@
+//! Decides between a built-in load balancer resource and a site's own script of the same name.
+
+use crate::Environment;
+use alloc::format;
+
+/// The resources that manage virtual servers. Two of them have the names of Heartbeat's scripts.
+const BALANCERS: &[&str] = &["ldirectord", "LVSSyncDaemonSwap", "balance"];
+
+/// The author's address, which is in the header of ldirectord and of its init script. The built-in resource replaces
+/// these on purpose, so a package that is still installed is not a site's own script.
+const STOCK_SCRIPT: &str = "horms@verge.net.au";
+
+/// Returns true if the daemon implements a resource of that name, so that no script needs to be installed.
+pub fn is_built_in(agent: &str) -> bool {
+    BALANCERS.contains(&agent)
+}
+
+/// Returns true if a site's own script in resource.d or init.d runs instead of the built-in resource `agent`.
+///
+/// `argument` is the resource's first argument and `directory` the configuration directory: `balance::NAME` stays built
+/// in where `NAME.balance` exists.
+pub fn is_site_script(agent: &str, argument: Option<&str>, directory: &str, environment: &dyn Environment) -> bool {
+    let Some((_, path)) = is_built_in(agent).then(|| environment.script(agent)).flatten() else { return false };
+    // The lookup falls back to an OCF agent or a systemd unit of that name.
+    if path.ends_with(".service") || path.ends_with(&format!("/resource.d/heartbeat/{agent}")) {
+        return false;
+    }
+    if agent == "balance" {
+        let name = argument.unwrap_or_default();
+        let paths = match name.starts_with('/') {
+            true => alloc::vec![format!("{name}.balance")],
+            false => alloc::vec![format!("{directory}/{name}.balance"), format!("{directory}/conf/{name}.balance")],
+        };
+        return !paths.iter().any(|path| environment.text(path).is_ok());
+    }
+    !environment.text(&path).is_ok_and(|text| text.contains(STOCK_SCRIPT))
+}

@@ -1,0 +1,121 @@
+//! Runs `ocf:heartbeat:IPaddr2` and its relatives natively where [`table`] allows it, and reports what has no effect.
+
+mod clones;
+pub(crate) mod table;
+mod values;
+
+use super::ocf::Param;
+use super::{Draft, Reader};
+use crate::lex::Word;
+use crate::report::{nearest, warning};
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use hearth_placement::Meta;
+use table::{Handling, ReplacedAgent};
+
+/// One use of a replaced agent in a file.
+struct Usage<'a> {
+    agent: &'static ReplacedAgent,
+    /// The resource's name.
+    word: &'a Word<'a>,
+    params: &'a [Param],
+}
+
+impl<'a> Usage<'a> {
+    /// Returns the last value of a parameter. A missing parameter is empty and located at the resource's name.
+    fn value(&self, name: &str) -> Word<'a> {
+        let found = self.params.iter().rfind(|param| param.name() == name);
+        found.map_or(Word { text: "", span: self.word.span.clone() }, Param::value)
+    }
+
+    /// Returns the value of the parameter that names the address or device.
+    fn subject(&self) -> Word<'a> {
+        self.value(self.agent.parameters[0].name)
+    }
+
+    fn is_filesystem(&self) -> bool {
+        self.agent.name == "Filesystem"
+    }
+}
+
+impl Reader<'_> {
+    /// Builds a resource of a replaced agent, natively if its parameters allow that. `clone` holds the meta attributes of
+    /// the clone around it. Returns `None` after reporting an error.
+    pub(super) fn replaced(
+        &mut self,
+        agent: &'static ReplacedAgent,
+        word: &Word<'_>,
+        params: &[Param],
+        clone: Option<&Meta>,
+    ) -> Option<Draft> {
+        let usage = Usage { agent, word, params };
+        self.check_clone(&usage, clone)?;
+        self.warn_of_repeats(&usage);
+        if let Some(cause) = params
+            .iter()
+            .filter(|param| !param.name().is_empty())
+            .find(|param| agent.needs_real_agent(param.name(), param.value().text))
+        {
+            return self.real_agent(&usage, cause);
+        }
+        params.iter().for_each(|param| self.warn_if_ineffective(agent, param));
+        if usage.is_filesystem() { self.native_filesystem(&usage) } else { self.native_address(&usage) }
+    }
+
+    fn real_agent(&mut self, usage: &Usage<'_>, cause: &Param) -> Option<Draft> {
+        let (agent, name) = (format!("ocf:heartbeat:{}", usage.agent.name), cause.name());
+        let title = format!("`{name}` makes the real agent {agent} run instead of the native one");
+        let label = match usage.is_filesystem() {
+            true => "without fencing, a failover will not wait until the old node is silent",
+            false => "no address gate, lease or wire check: two nodes may have the address after a failure",
+        };
+        let help = match (name, usage.agent.parameter(name)) {
+            ("netmask", Some(_)) => "write `cidr_netmask` instead".into(),
+            (_, Some(_)) => format!("remove `{name}` if you can do without it"),
+            (_, None) => suggest_parameter(usage.agent, name),
+        };
+        self.report.push(warning("native-as-script", cause.span.clone(), title).label(label).help(help));
+        // These keys stay out of the resource, whose digest they would change; they only detect a second use in the file.
+        if usage.value("network_namespace").text.is_empty() {
+            self.claim(&values::exclusive_keys(usage), usage.word);
+        }
+        let args = usage.params.iter().map(|param| param.text.clone()).collect();
+        self.script_draft(usage.word, &agent, args)
+    }
+
+    fn warn_of_repeats(&mut self, usage: &Usage<'_>) {
+        let mut later = BTreeSet::new();
+        for param in usage.params.iter().rev().filter(|param| !later.insert(param.name())) {
+            let title = format!("`{}` is set more than once; only the last value counts", param.name());
+            self.report.push(warning("ignored-parameter", param.span.clone(), title).help("remove this one"));
+        }
+    }
+
+    fn warn_if_ineffective(&mut self, agent: &ReplacedAgent, param: &Param) {
+        let (name, is_empty) = (param.name(), param.value().text.is_empty());
+        let (title, help): (String, String) = match agent.parameter(name).map(|known| (known.handling, known.detail)) {
+            None if name.is_empty() => ("this is not a parameter and has no effect".into(), "write NAME=VALUE".into()),
+            None => (
+                format!("{} has no parameter `{name}`, so it has no effect", agent.name),
+                suggest_parameter(agent, name),
+            ),
+            Some((Handling::Ignored, detail)) if !is_empty => {
+                (format!("`{name}` has no effect: {detail}"), "remove it".into())
+            }
+            Some((Handling::RealAgent, _)) if !is_empty => (
+                format!("`{name}={}` has no effect: the native agent treats this value as unset", param.value().text),
+                "remove it".into(),
+            ),
+            Some(_) => return,
+        };
+        self.report.push(warning("ignored-parameter", param.span.clone(), title).help(help));
+    }
+}
+
+fn suggest_parameter(agent: &ReplacedAgent, name: &str) -> String {
+    match nearest(name, agent.parameters.iter().map(|known| known.name)) {
+        Some(meant) => format!("did you mean `{meant}`?"),
+        None => format!("remove it; hearth-native-agents(7) lists the parameters of {}", agent.name),
+    }
+}

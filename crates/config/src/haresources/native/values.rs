@@ -1,0 +1,132 @@
+//! Converts the parameters of a replaced agent to an address or a mount.
+
+use super::Usage;
+use super::table::{is_off, is_true};
+use crate::haresources::addresses::{address_spec, prefix, split_label};
+use crate::haresources::mounts::{MountWords, mount_keys};
+use crate::haresources::{Draft, Reader};
+use crate::lex::Word;
+use crate::report::{error, warning};
+use alloc::borrow::ToOwned;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::net::{IpAddr, Ipv4Addr};
+use hearth_types::{AddressSpec, MountPolicy};
+
+impl Reader<'_> {
+    pub(super) fn native_address(&mut self, usage: &Usage<'_>) -> Option<Draft> {
+        let spec = match address_of(usage) {
+            Ok(spec) => spec,
+            Err((value, title)) => {
+                let help = format!("example: {}=ADDRESS cidr_netmask=24 nic=eth0", usage.agent.parameters[0].name);
+                self.report.push(error("bad-address", value.span, title).help(help));
+                return None;
+            }
+        };
+        let label = usage.value("iflabel");
+        if usage.value("nic").text.contains(':') && !label.text.is_empty() {
+            let title = "`iflabel` has no effect because `nic` already has a label";
+            self.report.push(warning("ignored-parameter", label.span, title).help("remove one of the two labels"));
+        }
+        let remedy = "set `nic` and `cidr_netmask`";
+        self.address_draft(usage.word, usage.agent.native?, [address_identity(usage)].into(), spec, remedy)
+    }
+
+    pub(super) fn native_filesystem(&mut self, usage: &Usage<'_>) -> Option<Draft> {
+        let [device, directory, fstype, options] =
+            ["device", "directory", "fstype", "options"].map(|name| usage.value(name));
+        let mut args: Vec<String> = [&device, &directory, &fstype, &options].map(|it| it.text.to_owned()).into();
+        args.truncate(args.iter().rposition(|arg| !arg.is_empty()).map_or(0, |last| last + 1));
+        let form = "example: device=/dev/sdb1 directory=/srv fstype=ext4 options=noatime";
+        let words = MountWords { device: device.text, directory: directory.text, fstype, options: options.text, form };
+        let draft = self.mount_draft(usage.word, args, &words)?;
+        let policy = self.mount_policy(usage);
+        if policy != MountPolicy::default() {
+            self.mount_policies.insert(directory.text.to_owned(), policy);
+        }
+        Some(draft)
+    }
+
+    /// Reads the values as the real agent does, and warns where that is unlikely to be what was meant.
+    fn mount_policy(&mut self, usage: &Usage<'_>) -> MountPolicy {
+        let [force_unmount, run_fsck, fast_stop] = ["force_unmount", "run_fsck", "fast_stop"].map(|it| usage.value(it));
+        let is_boolean = |value: &str| is_true(value) || (is_off(value) && !value.eq_ignore_ascii_case("auto"));
+        let is_safe = force_unmount.text == "safe";
+        let checks = [
+            (
+                "force_unmount",
+                &force_unmount,
+                is_safe || is_boolean(force_unmount.text),
+                "false",
+                "true, safe or false",
+            ),
+            ("run_fsck", &run_fsck, matches!(run_fsck.text, "" | "auto" | "no"), "auto", "auto, force or no"),
+            ("fast_stop", &fast_stop, is_boolean(fast_stop.text), "false", "true or false"),
+        ];
+        for (name, value, _, fallback, valid) in checks.into_iter().filter(|(_, _, is_valid, ..)| !is_valid) {
+            let title = format!("`{name}={}` is not valid and is treated as `{fallback}`", value.text);
+            self.report.push(warning("bad-parameter", value.span.clone(), title).help(format!("write {valid}")));
+        }
+        MountPolicy {
+            force_unmount: force_unmount.text.is_empty() || is_safe || is_true(force_unmount.text),
+            run_fsck: run_fsck.text != "no",
+            fast_stop: (!fast_stop.text.is_empty()).then(|| is_true(fast_stop.text)),
+        }
+    }
+}
+
+/// Returns the address, or the value that is wrong and why.
+fn address_of<'a>(usage: &Usage<'a>) -> Result<AddressSpec, (Word<'a>, String)> {
+    let ip = usage.subject();
+    if ip.text.is_empty() {
+        return Err((ip, format!("{} needs the parameter `{}`", usage.agent.name, usage.agent.parameters[0].name)));
+    }
+    // The real IPv6addr takes `ADDRESS/PREFIX` here, and lets `cidr_netmask` override the prefix.
+    let mut spec = address_spec(ip.text).map_err(|why| (ip, why))?;
+    let given = |name: &str| {
+        Some(usage.value(name)).filter(|value| !value.text.is_empty() && usage.agent.parameter(name).is_some())
+    };
+    if let Some(mask) = given("cidr_netmask") {
+        let title = format!("`cidr_netmask={}` is not a prefix length or mask", mask.text);
+        spec.prefix = Some(prefix(mask.text, spec.ip).ok_or((mask, title))?);
+    }
+    if let Some(nic) = given("nic") {
+        (spec.interface, spec.label) = split_label(nic.text);
+    }
+    spec.label = spec.label.take().or_else(|| given("iflabel").map(|label| label.text.to_owned()));
+    if let Some(value) = given("broadcast") {
+        spec.broadcast = broadcast(value.text, &spec).map_err(|why| (value, why))?;
+    }
+    Ok(spec)
+}
+
+/// Returns the broadcast address. `None` is the last address of the network, which `+` also stands for.
+fn broadcast(value: &str, spec: &AddressSpec) -> Result<Option<IpAddr>, String> {
+    match (value, spec.ip, spec.prefix) {
+        ("+", ..) | ("-", IpAddr::V6(_), _) => Ok(None),
+        ("-", IpAddr::V4(ip), Some(length)) => {
+            let host_bits = u32::MAX.checked_shr(length.into()).unwrap_or(0);
+            Ok(Some(Ipv4Addr::from_bits(ip.to_bits() & !host_bits).into()))
+        }
+        ("-", ..) => Err("`broadcast=-` needs `cidr_netmask`".into()),
+        _ => value.parse().map(Some).map_err(|_| format!("`broadcast={value}` is not an address, `+` or `-`")),
+    }
+}
+
+/// Returns the text that identifies the address in the cluster state and in the digest. It is compared, never parsed.
+fn address_identity(usage: &Usage<'_>) -> String {
+    let [mask, nic, label, broadcast] =
+        ["cidr_netmask", "nic", "iflabel", "broadcast"].map(|name| usage.value(name).text);
+    let colon = if label.is_empty() { "" } else { ":" };
+    format!("{}/{mask}/{nic}{colon}{label}/{broadcast}", usage.subject().text).trim_end_matches('/').to_owned()
+}
+
+/// Returns the keys that the resource would own if it ran natively.
+pub(super) fn exclusive_keys(usage: &Usage<'_>) -> BTreeSet<String> {
+    match usage.is_filesystem() {
+        true => mount_keys(usage.subject().text, usage.value("directory").text),
+        false => address_spec(usage.subject().text).iter().map(|spec| format!("address:{}", spec.ip)).collect(),
+    }
+}
