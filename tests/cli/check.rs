@@ -279,3 +279,34 @@ fn a_takeover_that_will_not_happen_is_not_promised() {
     let reset = killed(&format!("{HA_CF}node h3\nwatchdog /dev/watchdog 10s\n"), mount);
     assert!(reset.len() == 1 && reset[0].contains("about 23.7 s"), "{reset:?}");
 }
+
+/// Harm: after an upgrade, a built-in resource takes the place of a site's script, or the daemon refuses the files.
+#[test]
+fn a_site_script_runs_in_place_of_a_built_in_resource_of_its_name() {
+    let described = |word: &str, script: &str, file: &str| {
+        let folder = folder(HA_CF);
+        let path = folder.path().join("resource.d").join(word.split("::").next().unwrap());
+        std::fs::create_dir(path.parent().unwrap()).unwrap();
+        std::fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
+        std::fs::set_permissions(&path, PermissionsExt::from_mode(0o755)).unwrap();
+        std::fs::write(folder.path().join(file), "").unwrap();
+        std::fs::write(folder.path().join("haresources"), format!("h1 127.0.0.50/8/lo {word}\n")).unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
+        let output = command.env_clear().args(["check", "--json", "-d"]).arg(folder.path()).output().unwrap();
+        let json: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+        let resources = json["groups"][0]["resources"].as_array().unwrap().iter();
+        (
+            resources.map(|it| it["does"].as_str().unwrap().to_owned()).collect::<Vec<_>>(),
+            json["directors"] != serde_json::json!([]),
+        )
+    };
+    for word in ["balance", "balance::web", "ldirectord", "LVSSyncDaemonSwap::master"] {
+        let script = format!("heartbeat script {}", word.replace("::", " "));
+        assert_eq!(
+            described(word, "status", "ldirectord.cf"),
+            (vec!["address 127.0.0.50 on lo".to_owned(), script], false)
+        );
+    }
+    assert!(described("balance::web", "status", "web.balance").1);
+    assert!(described("ldirectord", "# Author: Horms <horms@verge.net.au>", "ldirectord.cf").1, "the packaged script");
+}

@@ -17,13 +17,13 @@ pub(super) struct Found {
 
 /// Reads the files of all directors.
 pub(super) fn all(directory: &Path, config: &Config) -> Vec<Found> {
+    let machine = System::new(directory);
     let one = |(group, name): (_, String)| {
         let read = director::read(directory, &name);
-        let machine = System::new(directory);
         let against = read.balancer.as_ref().map(|balancer| director::of_group(group, balancer, &machine));
         Found { name, read, against: against.unwrap_or_default() }
     };
-    director::directors(config).map(one).collect()
+    director::directors(config, &machine).map(one).collect()
 }
 
 impl Found {

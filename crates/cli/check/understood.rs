@@ -2,10 +2,11 @@
 
 use crate::page::Page;
 use hearth_config::{Config, Environment, FenceDevice, FileKind, PingTarget};
+use hearth_runtime::files::System;
 use hearth_types::{AutoFailback, GroupSpec, NodeName, ResourceKind, ResourceSpec, ScriptName};
 
 /// Every link, ping node, group and fence device.
-pub(crate) fn write(page: &mut Page, config: &Config, machine: &impl Environment) {
+pub(crate) fn write(page: &mut Page, config: &Config, machine: &System) {
     let cluster = &config.cluster;
     page.heading("Heartbeat links:");
     for medium in &cluster.media {
@@ -70,7 +71,7 @@ fn home(config: &Config, group: &GroupSpec) -> String {
 }
 
 /// What a resource is on this machine, in a few words.
-pub(crate) fn what(resource: &ResourceSpec, machine: &impl Environment) -> String {
+pub(crate) fn what(resource: &ResourceSpec, machine: &System) -> String {
     match &resource.kind {
         ResourceKind::Address(address) => {
             let on = address.interface.as_ref().map(|name| format!(" on {name}")).unwrap_or_default();
@@ -80,7 +81,9 @@ pub(crate) fn what(resource: &ResourceSpec, machine: &impl Environment) -> Strin
             let kind = if fstype.is_empty() { String::new() } else { format!(", {fstype}") };
             format!("mounts {device} at {directory}{kind}")
         }
-        ResourceKind::Script if hearth_runtime::director::file_of(resource).is_some() => {
+        ResourceKind::Script
+            if hearth_runtime::director::file_of(resource).is_some() && !machine.is_site_script(resource) =>
+        {
             format!("virtual servers of {}", hearth_runtime::director::file_of(resource).unwrap_or_default())
         }
         ResourceKind::Script => {

@@ -20,6 +20,9 @@ pub struct Found {
 /// The provider of OCF agents that are named without one.
 const USUAL_PROVIDER: &str = "heartbeat";
 
+/// The shipped script that is only there to be copied. It must not hide an init script of the same name.
+const TEMPLATE: &str = "sample";
+
 /// Where systemd looks for units, those that it makes of other files last.
 const UNITS: [&str; 7] = [
     "/etc/systemd/system",
@@ -135,7 +138,12 @@ fn plain(scripts: &Scripts, class: AgentClass, agent: &str) -> Result<Found, Str
     let resource = scripts.resource_dirs.iter().filter(|_| class != AgentClass::Lsb);
     let resource = resource.map(|directory| (directory, Manner::Heartbeat));
     let init = scripts.init_dirs.iter().map(|directory| (directory, Manner::Lsb));
-    for (directory, manner) in resource.chain(init) {
+    let mut places: Vec<_> = resource.chain(init).collect();
+    if agent == TEMPLATE {
+        // The shipped directory is the last one of `resource_dirs`.
+        places.sort_by_key(|(directory, _)| Some(*directory) == scripts.resource_dirs.last());
+    }
+    for (directory, manner) in places {
         let path = directory.join(agent);
         match executable(&path) {
             Some(true) => return Ok(Found { path, manner, directory: directory.clone() }),

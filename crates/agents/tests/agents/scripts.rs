@@ -341,3 +341,14 @@ async fn an_address_operation_ends_at_its_timeout() {
     let said = message(site.run(within(order(OpAction::Probe, spec), Duration::from_millis(50))).await);
     assert!(said.contains("probe of 10.0.0.50 took longer than 50 ms"), "{said}");
 }
+
+/// Harm: the shipped template reports a site's service as started, and the service never runs.
+#[test]
+fn the_shipped_sample_does_not_hide_an_init_script() {
+    let site = Site::new();
+    site.init("sample", "exit 3");
+    assert_eq!(
+        site.scripts.file_of("sample"),
+        Some((hearth_types::AgentClass::Lsb, site.dir.path().join("init.d/sample")))
+    );
+}

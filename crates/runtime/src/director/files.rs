@@ -57,7 +57,8 @@ fn is_director(directory: &Path, resource: &ResourceSpec) -> bool {
 
 /// Whether Hearth itself does the work of a resource that an old cluster had a script for.
 pub fn is_kept(directory: &Path, resource: &ResourceSpec) -> bool {
-    resource.agent == super::client::SYNC || is_director(directory, resource)
+    (resource.agent == super::client::SYNC || is_director(directory, resource))
+        && !System::new(directory).is_site_script(resource)
 }
 
 /// Where a file is looked for.
@@ -205,6 +206,7 @@ pub fn of_group(group: &GroupSpec, balancer: &Balancer, machine: &dyn Environmen
 }
 
 /// Every director of the files with its group.
-pub fn directors(config: &Config) -> impl Iterator<Item = (&GroupSpec, String)> {
-    config.resources.resources().filter_map(|(group, resource)| Some((group, file_of(resource)?)))
+pub fn directors<'a>(config: &'a Config, machine: &System) -> impl Iterator<Item = (&'a GroupSpec, String)> {
+    let built_in = config.resources.resources().filter(|(_, resource)| !machine.is_site_script(resource));
+    built_in.filter_map(|(group, resource)| Some((group, file_of(resource)?)))
 }

@@ -16,7 +16,11 @@ use std::path::Path;
 /// Interface and number of the sync daemons: as the line of this file's group names them, else a heartbeat network and a
 /// number of the cluster's own.
 pub(super) fn sync_of(config: &Config, name: &str) -> Option<Daemon> {
-    let group = super::directors(config).find(|(_, file)| file == name).map(|(group, _)| group);
+    let group = config
+        .resources
+        .resources()
+        .find(|(_, it)| super::file_of(it).as_deref() == Some(name))
+        .map(|(group, _)| group);
     let written = group.and_then(|group| group.resources.iter().find(|resource| resource.agent == SYNC));
     if let Some(resource) = written {
         return Some(daemon_of(&resource.args, true));

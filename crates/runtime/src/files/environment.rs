@@ -2,7 +2,7 @@
 
 use hearth_agents::script::Scripts;
 use hearth_config::{Environment, InterfaceFacts};
-use hearth_types::{AgentClass, NodeName};
+use hearth_types::{AgentClass, NodeName, ResourceSpec};
 use nix::ifaddrs::getifaddrs;
 use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::SockaddrStorage;
@@ -27,6 +27,12 @@ impl System {
     pub fn folders(&self) -> Vec<(AgentClass, PathBuf)> {
         let resource = self.scripts.resource_dirs.iter().map(|folder| (AgentClass::Heartbeat, folder.clone()));
         resource.chain(self.scripts.init_dirs.iter().map(|folder| (AgentClass::Lsb, folder.clone()))).collect()
+    }
+
+    /// Returns true if a site's own script runs instead of the built-in resource of the same name.
+    pub fn is_site_script(&self, resource: &ResourceSpec) -> bool {
+        let argument = resource.args.first().map(String::as_str);
+        hearth_config::is_site_script(&resource.agent, argument, &self.scripts.ha_dir.display().to_string(), self)
     }
 
     /// Whether there is no such script. One whose link leads nowhere now may lie on a disk that its group mounts first.
