@@ -84,7 +84,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
             haresources::Reader::new(text, sources, who, &file.defaults, environment, &mut mounts, &mut devices);
         rules = crm::resources(text, who, reader, &mut groups);
     }
-    size::check(&groups, file.cluster.nodes.len(), if rules.is_empty() { &mut resources } else { &mut devices });
+    size::check(&groups, crm, &file.cluster.nodes, if rules.is_empty() { &mut resources } else { &mut devices });
     haresources::unchecked(&mut groups, &file.unchecked, sources.haresources.as_deref().unwrap_or(""), &mut main);
     let has_device = file.cluster.fencing.is_configured();
     let text = sources.ha_cf.as_deref().unwrap_or("");

@@ -1,24 +1,57 @@
-//! How many resources a cluster can have: the record of all of them goes from node to node in one message of 1 MiB.
+//! Refuses a configuration whose cluster state would not fit into one message of 1 MiB, which is how nodes exchange it.
 
-use crate::report::{Report, error};
+use crate::report::{Report, error, note};
 use alloc::format;
-use hearth_types::{GroupSpec, ResourceSpec};
+use hearth_types::{GroupSpec, NodeName, ResourceSpec};
+use serde::Serialize;
 
-/// That message, less what the record says of 96 nodes.
-const ROOM: usize = (1 << 20) - 96 * 300;
+/// The message, less what the cluster state holds about 96 nodes.
+const CAPACITY: usize = (1 << 20) - 96 * 300;
 
-/// What a resource that runs takes in the record, as a group of its own: its name stands there eight times, and
-/// why it was moved last.
-fn bytes(spec: &ResourceSpec) -> usize {
-    600 + 8 * spec.id.as_str().len()
+/// The longest resources.crm, without fence devices, that `hearth configure` stores in the cluster state.
+const SOURCE_BYTES: usize = 256 << 10;
+
+/// Returns the length of a value in the encoding of the cluster state, in which one character may take six bytes.
+fn encoded(value: &(impl Serialize + ?Sized)) -> usize {
+    serde_json::to_vec(value).map_or(CAPACITY, |bytes| bytes.len())
 }
 
-/// Refuses more than fit. One node alone sends nothing.
-pub(crate) fn check(groups: &[GroupSpec], nodes: usize, report: &mut Report) {
-    let resources = || groups.iter().flat_map(|group| &group.resources);
-    let (count, all): (usize, usize) = (resources().count(), resources().map(bytes).sum());
-    if nodes > 1 && all > ROOM {
-        let title = format!("{count} resources are too many: a cluster can have {} of these", count * ROOM / all);
-        report.push(error("too-many-resources", None, title).help("share them out between several clusters"));
+/// Returns the bytes that a group takes: its definition, and for each resource an allowance for its assignment with the
+/// reason, its may-be-active flag and its state on two nodes. `node` is the length of the longest node name.
+fn group_bytes(group: &GroupSpec, node: usize) -> usize {
+    let state = |spec: &ResourceSpec| 220 + 5 * encoded(&spec.id) + 4 * node;
+    encoded(group) + group.resources.iter().map(state).sum::<usize>()
+}
+
+/// Reports an error if the groups, with `crm` as the text of resources.crm, do not fit. A single node sends nothing.
+pub(crate) fn check(groups: &[GroupSpec], crm: Option<&str>, nodes: &[NodeName], report: &mut Report) {
+    if nodes.len() < 2 {
+        return;
     }
+    let mut source = crm.map(crate::without_devices);
+    if source.take_if(|text| text.len() > SOURCE_BYTES).is_some() {
+        let title = format!("`hearth configure` cannot distribute a file of more than {} KiB", SOURCE_BYTES >> 10);
+        report.push(note("long-file", None, title).help("copy changes to every node, and run `hearth reload` on each"));
+    }
+    let node = nodes.iter().map(|name| name.as_str().len()).max().unwrap_or(0);
+    let total = groups.iter().map(|group| group_bytes(group, node)).sum::<usize>() + source.as_ref().map_or(0, encoded);
+    if total <= CAPACITY {
+        return;
+    }
+    let resources = || groups.iter().flat_map(|group| &group.resources);
+    let title = format!(
+        "the configuration is too large: its {} resources and clone instances need {} KiB of cluster state, and the limit is {} KiB",
+        resources().count(),
+        total.div_ceil(1024),
+        CAPACITY / 1024
+    );
+    let parameters: usize = resources().map(|spec| encoded(&spec.args)).sum();
+    let help = match parameters > total / 4 {
+        true => format!(
+            "parameters take {} KiB, counted once for each clone instance: move long values into files that the agents read",
+            parameters / 1024
+        ),
+        false => "split the resources between several clusters".into(),
+    };
+    report.push(error("too-many-resources", None, title).help(help));
 }

@@ -121,3 +121,17 @@ fn more_resources_than_the_record_holds_are_refused() {
     assert_eq!(config(&file(1500)).resources.groups.len(), 1500);
     assert_eq!(codes(&read(&file(1700), None), Level::Error), ["too-many-resources"]);
 }
+
+/// Harm: the same, when few resources have long parameters or the stored text of the file is long.
+#[test]
+fn parameters_clone_instances_and_source_text_count_towards_the_limit() {
+    let is_refused = |text: &str| codes(&read(text, None), Level::Error) == ["too-many-resources"];
+    let primitive =
+        |letter: &str, count: usize| format!("primitive web apache params options='{}'\n", letter.repeat(count));
+    assert!(!is_refused(&primitive("x", 600_000)));
+    assert!(is_refused(&format!("{}clone webs web\n", primitive("x", 600_000))), "one instance for each node");
+    assert!(is_refused(&primitive("\"", 600_000)), "a quote takes two bytes");
+    let many: String = (0..1400).map(|at| format!("primitive r{at} apache\n")).collect();
+    assert!(!is_refused(&many));
+    assert!(is_refused(&format!("{many}# {}\n", "x".repeat(200_000))));
+}
