@@ -43,7 +43,7 @@ impl Scan {
     /// it has returned.
     ///
     /// # Errors
-    /// The table cannot be read, or the handler failed.
+    /// The table cannot be read, or the handler failed. The scan continues after a failed batch and reports the first error.
     pub async fn finished(&mut self) -> io::Result<usize> {
         (&mut self.result).await.map_err(|_| io::Error::other("the scan thread panicked"))?
     }
@@ -55,6 +55,7 @@ fn read(
     is_cancelled: impl Fn() -> bool,
 ) -> io::Result<usize> {
     let (mut batch, mut count) = (Vec::with_capacity(BATCH), 0);
+    let mut result = Ok(());
     // The last column can contain arbitrary bytes from a SIP call ID.
     for line in BufReader::new(File::open(table)?).split(b'\n') {
         if is_cancelled() {
@@ -64,10 +65,9 @@ fn read(
         batch.push(connection);
         count += 1;
         if batch.len() == BATCH {
-            handle(&batch)?;
+            result = result.and(handle(&batch));
             batch.clear();
         }
     }
-    handle(&batch)?;
-    Ok(count)
+    result.and(handle(&batch)).map(|()| count)
 }

@@ -32,6 +32,8 @@ const POSTROUTING: u32 = 4;
 const SOURCE: u32 = 100;
 /// Seen both ways, sure, and in the table.
 const ESTABLISHED: u32 = 0x0e;
+/// Makes the kernel report an existing entry as `EEXIST`; otherwise it tries to update the entry and fails.
+const EXCLUSIVE: u16 = libc::NLM_F_EXCL as u16;
 /// Messages of one write.
 const BATCH: usize = 100;
 
@@ -179,7 +181,9 @@ impl Adopter {
             for (one, number) in some.iter().zip(&numbers) {
                 let family = if one.to.is_ipv4() { libc::NFPROTO_IPV4 } else { libc::NFPROTO_IPV6 };
                 let header = [family as u8, 0, 0, 0];
-                batch.message(TRACKING, REQUEST | ACK | CREATE, *number, &header, |message| tracked(message, one));
+                batch.message(TRACKING, REQUEST | ACK | CREATE | EXCLUSIVE, *number, &header, |message| {
+                    tracked(message, one)
+                });
             }
             match self.netlink.commit(batch.bytes(), numbers[0], numbers[numbers.len() - 1]) {
                 Err(refusal) if refusal.error.raw_os_error() != Some(libc::EEXIST) => return Err(refusal.error),

@@ -39,3 +39,16 @@ async fn a_scan_handles_every_connection_and_reports_an_unreadable_table() {
     assert_eq!(scan.finished().await.unwrap(), 501);
     assert_eq!(batches.try_iter().sum::<usize>(), 501);
 }
+
+#[tokio::test]
+async fn a_failed_batch_does_not_lose_the_remaining_connections() {
+    let table = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&table, LINE.repeat(500)).unwrap();
+    let (sender, batches) = channel();
+    let reject = move |batch: &[_]| {
+        sender.send(batch.len()).unwrap();
+        Err(std::io::Error::other("no buffer space"))
+    };
+    assert!(Scan::start(table.path(), reject).unwrap().finished().await.is_err());
+    assert_eq!(batches.try_iter().sum::<usize>(), 500);
+}

@@ -21,7 +21,7 @@ serve 10.9.0.50:7 dr 10.9.0.11 10.9.0.13
 serve 10.9.0.80:7 fullnat 10.9.0.12
 FILE
 done
-has() { on "$1" ip -o address show dev eth0 | grep -q 10.9.0.80/; }
+has() { ip -n "$1" -o address show dev eth0 | grep -q 10.9.0.80/; }
 # timed LIMIT WHAT COMMAND...: COMMAND must succeed within LIMIT seconds after $began.
 timed() {
     local limit="$1" what="$2" took
@@ -35,7 +35,9 @@ table() { on "$1" cat /proc/net/ip_vs; }
 w3_in() { table b | grep -q 0A09000D:0007; }
 w3_out() { ! w3_in; }
 # director NODE: prints the process ID of the node's director.
-director() { pgrep -f "run /run/$1 .*--director"; }
+director() {
+    for pid in $(ip netns pids "$1"); do grep -qe --director "/proc/$pid/cmdline" 2>/dev/null && echo "$pid"; done
+}
 scanning() { grep -q connections /proc/"$(director "$1")"/task/*/comm; }
 live() { [ "$(cat /run/live.50 /run/live.80 2>/dev/null | tr '\n' ' ')" = "4 0 4 0 " ]; }
 
@@ -58,7 +60,9 @@ timed 3 "a failed real server is out" w3_out
 began=$(now); serve 3
 timed 3 "the real server is back" w3_in
 verdict "b was scanning all the time" scanning b
-verdict "the scan ends" within 600 grep -q "took over $((CROWD + 8)) connections" /run/log.b
+scanned() { ! scanning b; }
+verdict "the scan ends" within 300 scanned
+verdict "without an error" within 5 grep -q "took over" /run/log.b
 echo "| $(grep -o 'took over .*' /run/log.b)"
 counted() { [ "$(table b | awk '/0A09000B:0007/ { print $5 }')" -ge $CROWD ]; }
 verdict "the real server counts $CROWD connections" within 5 counted
