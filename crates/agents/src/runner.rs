@@ -108,6 +108,11 @@ impl Agents {
             let message = format!("{} cannot move while it runs", request.resource.agent_of_class());
             return OpOutcome::Failed { code: None, message };
         }
+        if let ResourceKind::Filesystem { directory, .. } = &request.resource.kind
+            && matches!(request.action, OpAction::Probe | OpAction::Start)
+        {
+            script::hold_mount(&self.scripts, directory.as_ref(), cancel).await;
+        }
         if let Some(balance) = balancer(&request.resource) {
             return bounded(balance.run(request), request, &request.resource.agent, cancel).await;
         }

@@ -17,7 +17,7 @@ fn shell(script: &str) -> Invocation {
 
 fn zombies() -> usize {
     let us = std::process::id() as i32;
-    census::all().filter(|stat| stat.parent == us && stat.state == 'Z').count()
+    census::all().expect("/proc").into_iter().filter(|stat| stat.parent == us && stat.state == 'Z').count()
 }
 
 async fn eventually(what: &str, mut so: impl FnMut() -> bool) {

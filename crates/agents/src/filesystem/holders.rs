@@ -86,7 +86,7 @@ impl Target {
 /// Looks for all of it, as far as /proc can be read. A holder that is missed makes the stop fail, never succeed.
 pub(super) fn of(target: &Target) -> Found {
     let spared = census::spared();
-    let spaces = spaces::all(census::all().filter(Stat::is_alive).collect());
+    let spaces = spaces::all(census::all().into_iter().flatten().filter(Stat::is_alive).collect());
     let known: BTreeSet<u64> = spaces.iter().flat_map(|space| &space.entries).map(|entry| entry.id).collect();
     let mut going = Vec::with_capacity(spaces.len());
     for space in &spaces {

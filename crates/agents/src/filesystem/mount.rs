@@ -250,7 +250,7 @@ async fn by_helper(mount: &Mount, source: &Source, deadline: Instant) -> Result<
         Ending::TimedOut { gone: false } => {
             // Killed, but stuck inside the kernel: it may still mount when that lets it go.
             tokio::spawn(async move {
-                while !census::marked(std::slice::from_ref(&mark)).is_empty() {
+                while !census::marked(std::slice::from_ref(&mark)).is_ok_and(|left| left.is_empty()) {
                     tokio::time::sleep(Duration::from_millis(500)).await;
                 }
                 drop(pending);

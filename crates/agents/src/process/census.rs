@@ -1,9 +1,14 @@
-//! Who is there, as /proc tells it.
+//! The processes of this node, as /proc lists them. A listing that cannot be read completely is an error, never a shorter list.
 
 use nix::unistd::{Pid, getpid};
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// Time that a scan of /proc may take.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What one line of /proc/PID/stat says.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,9 +30,17 @@ pub struct Stat {
 }
 
 impl Stat {
-    /// Of one process; none if it is gone.
+    /// Returns the state of a process; none if it is gone.
+    ///
+    /// # Errors
+    /// /proc cannot be read, so the process may exist.
+    pub fn read(pid: i32) -> io::Result<Option<Stat>> {
+        Ok(read_file(pid, "stat")?.and_then(|line| Stat::parse(&String::from_utf8_lossy(&line))))
+    }
+
+    /// Returns the state of a process; none if it is gone or cannot be read. Use [`Stat::read`] to prove that it is gone.
     pub fn of(pid: i32) -> Option<Stat> {
-        Stat::parse(&String::from_utf8_lossy(&fs::read(format!("/proc/{pid}/stat")).ok()?))
+        Stat::read(pid).ok().flatten()
     }
 
     fn parse(line: &str) -> Option<Stat> {
@@ -35,10 +48,15 @@ impl Stat {
         let (pid, rest) = line.split_once(" (")?;
         let (name, rest) = rest.rsplit_once(") ")?;
         let fields: Vec<&str> = rest.split(' ').collect();
+        let state = match (fields.first()?.chars().next()?, fields.get(17)?.parse::<u32>().ok()?) {
+            // Only the main thread has exited; the others may still be writing.
+            ('Z', 2..) => 'S',
+            (state, _) => state,
+        };
         Some(Stat {
             pid: pid.parse().ok()?,
             name: name.to_string(),
-            state: fields.first()?.chars().next()?,
+            state,
             parent: fields.get(1)?.parse().ok()?,
             group: fields.get(2)?.parse().ok()?,
             session: fields.get(3)?.parse().ok()?,
@@ -52,17 +70,57 @@ impl Stat {
     }
 }
 
-/// All processes that are there at this moment.
-pub fn all() -> impl Iterator<Item = Stat> {
-    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).filter_map(Stat::of)
+/// Reads a file in /proc/PID. Returns none if the process is gone, or if it is hidden from us and so cannot be one of ours.
+fn read_file(pid: i32, name: &str) -> io::Result<Option<Vec<u8>>> {
+    let path = format!("/proc/{pid}/{name}");
+    match fs::read(&path) {
+        Ok(content) => Ok(Some(content)),
+        Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ESRCH | libc::EACCES | libc::EPERM)) => {
+            Ok(None)
+        }
+        Err(error) => Err(unreadable(path.as_ref(), &error)),
+    }
 }
 
-/// Whether a group has a member that is neither dead nor a zombie.
+/// Adds the path to an error.
+pub(crate) fn unreadable(path: &Path, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("cannot read {}: {error}", path.display()))
+}
+
+/// Returns all processes.
+///
+/// # Errors
+/// /proc cannot be read, or is not mounted.
+pub fn all() -> io::Result<Vec<Stat>> {
+    let failed = |error| unreadable(Path::new("/proc"), &error);
+    let mut found = Vec::new();
+    for entry in fs::read_dir("/proc").map_err(failed)? {
+        if let Some(pid) = entry.map_err(failed)?.file_name().to_str().and_then(|name| name.parse().ok()) {
+            found.extend(Stat::read(pid)?);
+        }
+    }
+    if found.is_empty() { Err(io::Error::other("/proc is not mounted")) } else { Ok(found) }
+}
+
+/// Runs a scan of /proc outside the async threads. Reading the environment of a process that hangs in the kernel can hang too.
+///
+/// # Errors
+/// The scan failed or did not finish in time.
+pub(crate) async fn in_background<T: Send + 'static>(
+    scan: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    match tokio::time::timeout(SCAN_TIMEOUT, tokio::task::spawn_blocking(scan)).await {
+        Ok(finished) => finished?,
+        Err(_) => Err(io::Error::other(format!("/proc could not be read within {} s", SCAN_TIMEOUT.as_secs()))),
+    }
+}
+
+/// Returns false if a process group is known to have no member that is alive.
 ///
 /// A signal to the group succeeds for zombies too, and an orphan may stay one for a while, so each member is looked at.
 pub fn group_alive(group: Pid) -> bool {
-    nix::sys::signal::killpg(group, None).is_ok() && all().any(|stat| stat.group == group.as_raw() && stat.is_alive())
+    let has_member = |all: Vec<Stat>| all.iter().any(|stat| stat.group == group.as_raw() && stat.is_alive());
+    nix::sys::signal::killpg(group, None) != Err(nix::errno::Errno::ESRCH) && all().map_or(true, has_member)
 }
 
 /// Processes that must never be signalled: pid 1, this one and all above it.
@@ -75,39 +133,48 @@ pub fn spared() -> BTreeSet<i32> {
     spared
 }
 
-/// Live processes whose environment holds all of `marks` (`NAME=VALUE`), except the spared ones.
-pub fn marked(marks: &[String]) -> Vec<Stat> {
-    let spared = spared();
-    all()
-        .filter(|stat| stat.is_alive() && !spared.contains(&stat.pid))
-        .filter(|stat| {
-            let path = PathBuf::from(format!("/proc/{}/environ", stat.pid));
-            let Ok(environment) = fs::read(path) else { return false };
-            marks.iter().all(|mark| environment.split(|byte| *byte == 0).any(|entry| entry == mark.as_bytes()))
-        })
-        .collect()
+/// Removes the [`spared`] processes from a list.
+pub(crate) fn without_spared(mut stats: Vec<Stat>) -> Vec<Stat> {
+    if !stats.is_empty() {
+        let spared = spared();
+        stats.retain(|stat| !spared.contains(&stat.pid));
+    }
+    stats
+}
+
+/// Returns the live processes whose environment holds all of `marks` (`NAME=VALUE`), except the spared ones.
+///
+/// # Errors
+/// /proc cannot be read.
+pub fn marked(marks: &[String]) -> io::Result<Vec<Stat>> {
+    let mut found = Vec::new();
+    for stat in without_spared(all()?).into_iter().filter(Stat::is_alive) {
+        let Some(environment) = read_file(stat.pid, "environ")? else { continue };
+        if marks.iter().all(|mark| environment.split(|byte| *byte == 0).any(|entry| entry == mark.as_bytes())) {
+            found.push(stat);
+        }
+    }
+    Ok(found)
 }
 
 /// Whether a live process bears that name, or one is told by a pid file of that name: who it was started by, nobody knows.
-pub fn named(name: &str) -> bool {
+pub(crate) fn named(name: &str) -> io::Result<bool> {
     let folder = PathBuf::from("/run").join(name);
     let files = fs::read_dir(&folder).into_iter().flatten().flatten().map(|entry| entry.path());
     let files =
         files.chain([folder.with_extension("pid")]).filter(|path| path.extension().is_some_and(|it| it == "pid"));
     let told = files.filter_map(|path| fs::read_to_string(path).ok()?.lines().next()?.trim().parse().ok());
-    let spared = spared();
+    let told: BTreeSet<i32> = told.collect();
     // The kernel keeps 15 bytes of a name.
     let short = name.get(..15).unwrap_or(name);
-    told.filter_map(Stat::of)
-        .chain(all().filter(|stat| stat.name == short))
-        .any(|stat| stat.is_alive() && !spared.contains(&stat.pid))
+    Ok(without_spared(all()?).iter().any(|stat| stat.is_alive() && (stat.name == short || told.contains(&stat.pid))))
 }
 
 /// Everybody who descends from a process, itself included, and whoever shares a session with one of them; except the spared
 /// ones and the sessions of those.
-pub fn family(leader: i32) -> Vec<Stat> {
+pub(crate) fn family(leader: i32) -> io::Result<Vec<Stat>> {
     let spared = spared();
-    let all: Vec<Stat> = all().filter(|stat| stat.is_alive()).collect();
+    let all: Vec<Stat> = all()?.into_iter().filter(Stat::is_alive).collect();
     let foreign: BTreeSet<i32> = all.iter().filter(|it| spared.contains(&it.pid)).map(|it| it.session).collect();
     let (mut pids, mut sessions) = (BTreeSet::from([leader]), BTreeSet::new());
     loop {
@@ -119,7 +186,10 @@ pub fn family(leader: i32) -> Vec<Stat> {
             }
         }
         if before == (pids.len(), sessions.len()) {
-            return all.into_iter().filter(|stat| pids.contains(&stat.pid) && !spared.contains(&stat.pid)).collect();
+            return Ok(all
+                .into_iter()
+                .filter(|stat| pids.contains(&stat.pid) && !spared.contains(&stat.pid))
+                .collect());
         }
     }
 }
@@ -147,7 +217,7 @@ pub fn resume(targets: &[Stat]) {
 
 /// Whether TERM ends a process at once: it neither catches nor ignores it.
 pub fn ends_by_term(pid: i32) -> bool {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+    let Ok(status) = fs::read_to_string(format!("/proc/{pid}/status")) else { return false };
     let masks = status.lines().filter_map(|line| line.strip_prefix("SigCgt:").or_else(|| line.strip_prefix("SigIgn:")));
     let bit = 1_u64 << (nix::sys::signal::Signal::SIGTERM as i32 - 1);
     masks.filter_map(|mask| u64::from_str_radix(mask.trim(), 16).ok()).all(|mask| mask & bit == 0)
@@ -172,6 +242,13 @@ mod tests {
         let stat = Stat::parse(line).expect("a stat line");
         assert_eq!((stat.pid, stat.name.as_str(), stat.state), (42, "a) b (c", 'S'));
         assert_eq!((stat.parent, stat.group, stat.session, stat.started), (7, 9, 8, 12345));
+    }
+
+    /// Harm: a database counts as stopped while its worker threads are still writing.
+    #[test]
+    fn a_process_is_alive_while_any_of_its_threads_is() {
+        let stat = |threads| Stat::parse(&format!("42 (db) Z 7 9 8 0 -1 0 1 0 0 0 0 0 0 0 20 0 {threads} 0 12345 1 2"));
+        assert_eq!([1, 5].map(|threads| stat(threads).expect("a stat line").is_alive()), [false, true]);
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! Groups lie below this daemon's own one, in the unified hierarchy or, where there is none, in systemd's named one; under
 //! systemd that is the part which the unit delegates. The next daemon finds them by name.
 
-use super::census::Stat;
+use super::census::{Stat, unreadable};
 use nix::unistd::{AccessFlags, Pid, access};
 use std::fs;
 use std::io;
@@ -28,14 +28,19 @@ impl Group {
         Some(Group { path: base.join(format!("hearth-{cluster:016x}")).join(file_name(resource)) })
     }
 
-    /// The one at a path from the top of the hierarchy, as systemd names it; none: there is no such one here.
-    pub(crate) fn at(path: &str) -> Option<Group> {
-        let mounts = fs::read_to_string("/proc/self/mountinfo").ok()?;
-        let own = format!("1:name=systemd:{path}\n0::{path}");
-        let found = [Hierarchy::Unified, Hierarchy::Named].into_iter().filter_map(|kind| place(&mounts, &own, kind));
-        // Where there are both, systemd may use either.
-        let groups: Vec<Group> = found.filter(|path| path.is_dir()).map(|path| Group { path }).collect();
-        groups.iter().find(|group| !group.members().is_empty()).or(groups.first()).cloned()
+    /// Returns the processes of the group at a path from the top of the hierarchy, as systemd names it.
+    pub(crate) fn members_at(path: &str) -> io::Result<Vec<Stat>> {
+        let table = Path::new("/proc/self/mountinfo");
+        let mounts = fs::read(table).map_err(|error| unreadable(table, &error))?;
+        let (mounts, own) = (String::from_utf8_lossy(&mounts), format!("1:name=systemd:{path}\n0::{path}"));
+        // Where there are both hierarchies, systemd may use either.
+        for path in [Hierarchy::Unified, Hierarchy::Named].into_iter().filter_map(|kind| place(&mounts, &own, kind)) {
+            let members = Group { path }.members()?;
+            if !members.is_empty() {
+                return Ok(members);
+            }
+        }
+        Ok(Vec::new())
     }
 
     /// All that lie in such a folder.
@@ -62,11 +67,14 @@ impl Group {
         self.path.is_dir()
     }
 
-    /// Who lives in it, and in those below it.
-    pub fn members(&self) -> Vec<Stat> {
+    /// Returns the live processes in the group and in those below it; none if the group does not exist.
+    ///
+    /// # Errors
+    /// The group or /proc cannot be read.
+    pub fn members(&self) -> io::Result<Vec<Stat>> {
         let mut found = Vec::new();
-        members(&self.path, &mut found);
-        found
+        members(&self.path, &mut found)?;
+        Ok(found)
     }
 
     /// Takes it away if nobody is in it.
@@ -79,22 +87,31 @@ impl Group {
     }
 }
 
-fn members(path: &Path, found: &mut Vec<Stat>) {
-    let pids = fs::read_to_string(path.join("cgroup.procs")).unwrap_or_default();
+fn members(path: &Path, found: &mut Vec<Stat>) -> io::Result<()> {
+    let (pids, children) = match fs::read_to_string(path.join("cgroup.procs")).and_then(|it| Ok((it, below(path)?))) {
+        Ok(read) => read,
+        // The group is gone, is being removed, or is threaded: then its parent lists its processes.
+        Err(error) if matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ENODEV | libc::EOPNOTSUPP)) => {
+            return Ok(());
+        }
+        Err(error) => return Err(unreadable(path, &error)),
+    };
     // 0 stands for a process that this machine cannot see.
-    let pids = pids.lines().filter_map(|line| line.parse().ok()).filter(|pid| *pid > 0);
-    found.extend(pids.filter_map(Stat::of).filter(Stat::is_alive));
-    below(path).for_each(|path| members(&path, found));
+    for pid in pids.lines().filter_map(|line| line.parse().ok()).filter(|pid| *pid > 0) {
+        found.extend(Stat::read(pid)?.filter(Stat::is_alive));
+    }
+    children.iter().try_for_each(|path| members(path, found))
 }
 
 fn remove(path: &Path) {
-    below(path).for_each(|path| remove(&path));
+    below(path).iter().flatten().for_each(|path| remove(path));
     let _ = fs::remove_dir(path);
 }
 
-fn below(path: &Path) -> impl Iterator<Item = PathBuf> {
-    let entries = fs::read_dir(path).into_iter().flatten().flatten();
-    entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())).map(|entry| entry.path())
+fn below(path: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut entries = fs::read_dir(path)?.collect::<io::Result<Vec<fs::DirEntry>>>()?;
+    entries.retain(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
+    Ok(entries.iter().map(fs::DirEntry::path).collect())
 }
 
 /// This daemon's own control group, in a hierarchy that tracks processes and nothing else.

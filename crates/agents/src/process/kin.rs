@@ -4,6 +4,7 @@ use super::census::{self, Stat};
 use super::group::{Group, hash};
 use nix::sys::signal::Signal;
 use std::collections::BTreeSet;
+use std::io;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -39,7 +40,7 @@ impl Kin {
     }
 
     /// Whether it was started in a control group, so that nobody is outside of it.
-    pub(crate) fn is_grouped(&self) -> bool {
+    fn is_grouped(&self) -> bool {
         self.group().is_some_and(Group::is_made)
     }
 
@@ -51,36 +52,37 @@ impl Kin {
         }
     }
 
-    /// Who lives. Read away from the async threads: /proc may be long.
-    pub async fn alive(&self) -> Vec<Stat> {
+    /// Returns the live processes of the resource.
+    pub(crate) async fn alive(&self) -> io::Result<Vec<Stat>> {
         let kin = self.clone();
-        tokio::task::spawn_blocking(move || kin.look()).await.unwrap_or_default()
+        census::in_background(move || kin.look()).await
     }
 
-    /// The same as far as it costs next to nothing: the members of its control group, else everybody.
-    pub async fn seen(&self) -> Vec<Stat> {
+    /// Returns the members of the resource's control group, which is cheap; without control groups, all its processes.
+    pub(crate) async fn seen(&self) -> io::Result<Vec<Stat>> {
         match self.group() {
-            Some(group) => spared(group.members()),
+            Some(group) => group.members().map(census::without_spared),
             None => self.alive().await,
         }
     }
 
-    /// Who lives that any script of its cluster has started on this machine.
-    pub(crate) async fn neighbours(&self) -> Vec<Stat> {
-        let (marks, folder) = (self.marks.get(1..).unwrap_or_default().to_vec(), self.folder());
-        let look = move || {
-            let members = folder.map(|folder| Group::whole(folder).members()).unwrap_or_default();
-            [census::marked(&marks), spared(members)].concat()
-        };
-        tokio::task::spawn_blocking(look).await.unwrap_or_default()
+    /// Returns the members of the control group if the resource was started in one, else all its processes.
+    pub(crate) async fn started(&self) -> io::Result<Vec<Stat>> {
+        if self.is_grouped() { self.seen().await } else { self.alive().await }
     }
 
-    fn look(&self) -> Vec<Stat> {
-        let mut found = census::marked(&self.marks);
+    /// Returns the live processes that any script of the same cluster has started on this node.
+    pub(crate) async fn neighbours(&self) -> io::Result<Vec<Stat>> {
+        let marks = self.marks.get(1..).unwrap_or_default().to_vec();
+        Kin::new(marks, self.folder().map(Group::whole)).alive().await
+    }
+
+    fn look(&self) -> io::Result<Vec<Stat>> {
+        let mut found = census::marked(&self.marks)?;
         let known: BTreeSet<i32> = found.iter().map(|stat| stat.pid).collect();
-        let members = self.group().map(Group::members).unwrap_or_default();
-        found.extend(spared(members).into_iter().filter(|stat| !known.contains(&stat.pid)));
-        found
+        let members = self.group().map(Group::members).transpose()?.unwrap_or_default();
+        found.extend(census::without_spared(members).into_iter().filter(|stat| !known.contains(&stat.pid)));
+        Ok(found)
     }
 
     /// TERM, `grace`, KILL to all of them and to `others`; what is forked meanwhile gets it, too. True when nobody is left.
@@ -89,7 +91,7 @@ impl Kin {
             let until = Instant::now() + span;
             let mut told = BTreeSet::new();
             loop {
-                let mut left = self.alive().await;
+                let Ok(mut left) = self.alive().await else { return false };
                 left.extend(others.iter().filter(|other| still(other)).cloned());
                 if left.is_empty() {
                     return true;
@@ -106,12 +108,7 @@ impl Kin {
     }
 }
 
+/// Returns false if the process is known to have ended.
 fn still(stat: &Stat) -> bool {
-    Stat::of(stat.pid).is_some_and(|now| now.started == stat.started && now.is_alive())
-}
-
-fn spared(mut members: Vec<Stat>) -> Vec<Stat> {
-    let spared = census::spared();
-    members.retain(|stat| !spared.contains(&stat.pid));
-    members
+    Stat::read(stat.pid).map_or(true, |now| now.is_some_and(|now| now.started == stat.started && now.is_alive()))
 }

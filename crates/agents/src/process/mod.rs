@@ -228,15 +228,15 @@ fn ended(status: ExitStatus) -> Ending {
 async fn end_all(leader: Pid, kin: Option<&Kin>, grace: Duration) -> bool {
     let Some(kin) = kin else { return end_group(leader, grace).await };
     // Before anybody is ended: an orphan does not say any more whose it was.
-    let family = tokio::task::spawn_blocking(move || census::family(leader.as_raw())).await.unwrap_or_default();
+    let family = census::in_background(move || census::family(leader.as_raw())).await;
     let gone = end_group(leader, grace).await;
-    kin.end(&family, grace).await && gone
+    kin.end(family.as_deref().unwrap_or_default(), grace).await && gone && family.is_ok()
 }
 
 /// TERM, grace, KILL to a whole group. True when every member is dead or a zombie.
 async fn end_group(group: Pid, grace: Duration) -> bool {
     for (signal, span) in [(Signal::SIGTERM, grace), (Signal::SIGKILL, KILL_WAIT)] {
-        if killpg(group, signal).is_err() {
+        if killpg(group, signal) == Err(nix::errno::Errno::ESRCH) {
             return true;
         }
         let until = Instant::now() + span;

@@ -91,8 +91,11 @@ impl Reaper {
         }
         let known = known();
         let us = getpid().as_raw();
-        let zombies: Vec<Stat> =
-            census::all().filter(|stat| stat.parent == us && stat.state == 'Z' && !known.contains(&stat.pid)).collect();
+        let zombies: Vec<Stat> = census::all()
+            .into_iter()
+            .flatten()
+            .filter(|stat| stat.parent == us && stat.state == 'Z' && !known.contains(&stat.pid))
+            .collect();
         let mut noted = BTreeSet::new();
         for zombie in zombies {
             let name = (zombie.pid, zombie.started);

@@ -5,6 +5,7 @@ use crate::process::Kin;
 use crate::process::census::names;
 use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceId};
 use std::collections::BTreeSet;
+use std::io;
 use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -26,20 +27,23 @@ pub(super) fn note_start(scripts: &Scripts, resource: &ResourceId, begins: bool)
 }
 
 /// A machine without the script does not run the resource, unless something of it is left, or it was taken away since.
-pub(super) async fn run(scripts: &Scripts, kin: &Kin, request: &OpRequest, message: String) -> OpOutcome {
-    let left = kin.alive().await;
+pub(super) async fn run(scripts: &Scripts, kin: &Kin, request: &OpRequest, message: String) -> io::Result<OpOutcome> {
+    let left = kin.alive().await?;
     if left.is_empty() {
         match request.action {
-            OpAction::Probe => return OpOutcome::NotRunning,
+            OpAction::Probe => return Ok(OpOutcome::NotRunning),
             OpAction::Stop if never_begun().contains(&(scripts.ha_dir.clone(), request.resource.id.clone())) => {
-                return OpOutcome::Ok;
+                return Ok(OpOutcome::Ok);
             }
             _ => {}
         }
     }
-    let left = match left.is_empty() {
-        true => String::new(),
-        false => format!("; processes that it started still run: {}", names(&left)),
-    };
-    OpOutcome::Failed { code: Some(NOT_INSTALLED), message: format!("{message}{left}") }
+    Ok(match left.is_empty() {
+        true => OpOutcome::Failed { code: Some(NOT_INSTALLED), message },
+        // Without that code: after a probe, "not installed" counts as stopped.
+        false => OpOutcome::Failed {
+            code: None,
+            message: format!("{message}; processes that it started still run: {}", names(&left)),
+        },
+    })
 }

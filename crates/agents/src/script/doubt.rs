@@ -5,7 +5,9 @@
 //! and against the processes that are there; once it is found wrong it is named, and not heeded any more.
 
 use super::Call;
+use crate::process::census::unreadable;
 use std::fs;
+use std::io;
 use std::path::PathBuf;
 
 /// What is known of a resource whose status was found wrong on this machine. It stands in a file until the machine boots: the
@@ -22,8 +24,13 @@ pub(super) struct Doubt {
 
 impl Doubt {
     /// What was found out before, if anything.
-    pub(super) fn of(call: &Call<'_>) -> Option<Doubt> {
-        Doubt::read(&fs::read_to_string(place(call)?).ok()?)
+    pub(super) fn of(call: &Call<'_>) -> io::Result<Option<Doubt>> {
+        let Some(path) = place(call) else { return Ok(None) };
+        match fs::read_to_string(&path) {
+            Ok(text) => Ok(Doubt::read(&text)),
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => Ok(None),
+            Err(error) => Err(unreadable(&path, &error)),
+        }
     }
 
     /// Keeps it, and names it once.

@@ -1,84 +1,182 @@
-//! What systemd is told of a unit that belongs to the cluster: not to restart it, which would hide that it died, and at
-//! shutdown to end hearthd first, which hands over while the service still runs.
+//! Drop-ins for the units that the cluster manages. They are in `/run`, so they last until the next boot, and they are written at
+//! the first probe, so that no takeover waits for `systemctl daemon-reload`.
 //!
-//! It is told by a drop-in below /run, gone with the next boot. Written at the first probe, so that no takeover waits for
-//! systemd to read its units again.
+//! A drop-in turns off the unit's own `Restart=`, which would hide failures. It also keeps systemd from stopping the unit at
+//! shutdown before hearthd has stopped the groups in their own order. Ordering the unit before `hearthd.service` would do that,
+//! but closes a cycle with `After=multi-user.target`. The unit is therefore ordered before [`GUARD`], whose stop waits for hearthd.
+//! Nothing is ordered after the guard, so it cannot be part of a cycle.
 
+use super::Scripts;
+use super::bus::Job;
+use super::state::Unit;
 use super::systemd::Control;
 use crate::cancel::Cancel;
 use crate::process::Ending;
+use crate::reason::said;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::PoisonError;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::sync::Mutex;
 
-const NAME: &str = "50-hearth.conf";
-const UNIT: &str = "# Written by hearthd, until the next boot: the cluster starts, watches and stops this unit.\n[Unit]\n\
-    Before=hearthd.service\nStartLimitIntervalSec=0\n";
-const SERVICE: &str = "[Service]\nRestart=no\n";
-/// How long systemd may take to read its units again.
-const RELOAD: Duration = Duration::from_secs(30);
+/// The directory below `/run` with an entry for each unit that `hearth-generator` no longer holds back.
+pub const RELEASED_UNITS: &str = "hearth/released";
+/// The unit of this daemon.
+pub(super) const DAEMON: &str = "hearthd.service";
 
-/// How many drop-ins were written, and how many of these systemd has read.
-static WRITTEN: AtomicU64 = AtomicU64::new(0);
-static READ: Mutex<u64> = Mutex::const_new(0);
-/// Units that it was told of, each in the folder of their drop-ins.
-static HELD: std::sync::Mutex<BTreeSet<PathBuf>> = std::sync::Mutex::new(BTreeSet::new());
+const GUARD: &str = "hearth-shutdown.service";
+/// The guard signals hearthd itself, because hearthd's own stop job may be queued behind a unit that waits for the guard.
+const GUARD_TEXT: &str = r#"# Written by hearthd; lasts until the next boot.
+[Unit]
+Description=Keep cluster resources running until hearthd has stopped them
+DefaultDependencies=no
+Conflicts=shutdown.target
 
-/// Whether this daemon has told systemd of that unit.
-pub(super) fn is_held(folder: &Path, unit: &str) -> bool {
-    HELD.lock().unwrap_or_else(PoisonError::into_inner).contains(&folder.join(unit))
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+TimeoutStopSec=infinity
+ExecStop=/bin/sh -c 'systemctl list-jobs hearthd.service | grep -qw stop || exit 0; \
+    pid=$$(systemctl show --property=MainPID --value hearthd.service); \
+    [ "$$pid" -gt 0 ] && kill "$$pid" || exit 0; \
+    while kill -0 "$$pid" 2>/dev/null; do sleep 0.1; done'
+"#;
+const DROP_IN: &str = "50-hearth.conf";
+/// Time that systemd has to reload its units.
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Units with a drop-in, as paths in the unit directory.
+struct Registry {
+    /// systemd has loaded their drop-ins.
+    held: BTreeSet<PathBuf>,
+    /// Their drop-ins are written, but not yet known to be loaded.
+    pending: BTreeSet<PathBuf>,
+    /// Whether a file was written since the last reload began.
+    needs_reload: bool,
 }
 
-/// All units that this daemon has told systemd of there.
-pub(super) fn all(folder: &Path) -> Vec<String> {
-    let held = HELD.lock().unwrap_or_else(PoisonError::into_inner);
-    let names = held.iter().filter_map(|unit| unit.strip_prefix(folder).ok()?.to_str());
+fn registry() -> MutexGuard<'static, Registry> {
+    static REGISTRY: Mutex<Registry> =
+        Mutex::new(Registry { held: BTreeSet::new(), pending: BTreeSet::new(), needs_reload: false });
+    REGISTRY.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns the names of all units that this daemon holds.
+pub(super) fn all(control: &Control) -> Vec<String> {
+    let registry = registry();
+    let names = registry.held.iter().filter_map(|unit| unit.strip_prefix(&control.unit_dir).ok()?.to_str());
     names.map(str::to_owned).collect()
 }
 
-/// Tells systemd, where it does not know yet. What fails is logged: the unit runs all the same.
-pub(super) async fn hold(control: &Control, folder: &Path, units: &[String]) {
-    HELD.lock().unwrap_or_else(PoisonError::into_inner).extend(units.iter().map(|unit| folder.join(unit)));
-    let mut written = 0;
-    for unit in units {
-        match write(folder, unit) {
-            Ok(true) => written = WRITTEN.fetch_add(1, Ordering::SeqCst) + 1,
-            Ok(false) => {}
-            Err(error) => tracing::warn!("{unit}: systemd may restart it by itself, and hide that it died: {error}"),
-        }
-    }
-    if written == 0 {
-        return;
-    }
-    // One look of systemd is enough for all that were written before it.
-    let mut read = READ.lock().await;
-    if *read >= written {
-        return;
-    }
-    let covers = WRITTEN.load(Ordering::SeqCst);
-    match control.call(["daemon-reload"], RELOAD, &Cancel::never()).await {
-        Ok(finished) if finished.ending == Ending::Exited(0) => *read = covers,
-        Ok(finished) => tracing::warn!("systemctl daemon-reload: {:?} {}", finished.ending, finished.said),
-        Err(error) => tracing::warn!("{error}"),
+/// Installs the drop-ins of a unit and its parts, unless the unit does not exist.
+pub(super) async fn hold(control: &Control, unit: &Unit) {
+    if unit.load == "loaded" {
+        hold_names(control, &[vec![unit.name.as_str()], unit.parts()].concat()).await;
     }
 }
 
-/// Whether it was not there yet.
-fn write(folder: &Path, unit: &str) -> io::Result<bool> {
-    let folder = folder.join(format!("{unit}.d"));
-    let (path, mut text) = (folder.join(NAME), UNIT.to_owned());
-    if unit.ends_with(".service") {
-        text.push_str(SERVICE);
+/// Keeps systemd from unmounting a file system of the cluster at shutdown, while the services that use it are still running.
+pub(crate) async fn hold_mount(scripts: &Scripts, directory: &Path, cancel: &Cancel) {
+    let Some(control) = Control::of(scripts, Duration::ZERO, cancel) else { return };
+    // The guard cannot wait for a daemon that was started in another way.
+    if fs::read_to_string("/proc/self/cgroup").is_ok_and(|groups| groups.contains(DAEMON)) {
+        hold_names(&control, &[&mount_unit(directory)]).await;
     }
-    if fs::read_to_string(&path).is_ok_and(|old| old == text) {
-        return Ok(false);
+}
+
+/// Lets a unit and its parts start although `hearth-generator` is still holding them back.
+pub(super) fn release(control: &Control, unit: &Unit) {
+    for name in unit.parts().into_iter().chain([unit.name.as_str()]) {
+        if let Err(error) = fs::create_dir_all(control.runtime_dir.join(RELEASED_UNITS).join(name)) {
+            tracing::warn!("systemd may skip the start of {name} until the boot has finished: {error}");
+        }
     }
-    fs::create_dir_all(&folder)?;
-    fs::write(&path, text)?;
-    Ok(true)
+}
+
+/// Logs a failure, because the units run without drop-ins too. The next call tries again.
+async fn hold_names(control: &Control, names: &[&str]) {
+    if let Err(error) = install(control, names).await {
+        let names = names.join(", ");
+        tracing::warn!("systemd may restart {names} by itself, or stop it too early at shutdown: {error}");
+    }
+}
+
+async fn install(control: &Control, names: &[&str]) -> io::Result<()> {
+    static RELOADING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let is_held = || names.iter().all(|name| registry().held.contains(&control.unit_dir.join(name)));
+    if is_held() {
+        return Ok(());
+    }
+    write(&control.unit_dir.join(GUARD), GUARD_TEXT)?;
+    for name in names {
+        write(&control.unit_dir.join(format!("{name}.d")).join(DROP_IN), &drop_in(name))?;
+        registry().pending.insert(control.unit_dir.join(name));
+    }
+    // One reload covers all drop-ins that were written before it.
+    let _reloading = RELOADING.lock().await;
+    if is_held() {
+        return Ok(());
+    }
+    let (covered, needs_reload): (Vec<PathBuf>, bool) = {
+        let mut registry = registry();
+        let covered = registry.pending.iter().filter(|path| path.starts_with(&control.unit_dir)).cloned().collect();
+        (covered, std::mem::take(&mut registry.needs_reload))
+    };
+    if needs_reload && let Err(error) = control.systemctl(&["daemon-reload"], RELOAD_TIMEOUT).await {
+        registry().needs_reload = true;
+        return Err(error);
+    }
+    let finished = control.run_job(Job::StartNow, &[GUARD], RELOAD_TIMEOUT).await?;
+    if finished.ending != Ending::Exited(0) {
+        return Err(io::Error::other(format!("{GUARD} did not start{}", said(&finished))));
+    }
+    let mut registry = registry();
+    registry.pending.retain(|path| !covered.contains(path));
+    registry.held.extend(covered);
+    Ok(())
+}
+
+fn drop_in(unit: &str) -> String {
+    let service = if unit.ends_with(".service") { "[Service]\nRestart=no\n" } else { "" };
+    format!(
+        "# Written by hearthd, until the next boot: the cluster starts, monitors and stops this unit.\n\
+        [Unit]\nWants={GUARD}\nBefore={GUARD}\nStartLimitIntervalSec=0\n{service}"
+    )
+}
+
+/// Writes a file unless it already has that text.
+fn write(path: &Path, text: &str) -> io::Result<()> {
+    if !fs::read_to_string(path).is_ok_and(|old| old == text) {
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        fs::write(path, text)?;
+        registry().needs_reload = true;
+    }
+    Ok(())
+}
+
+/// Returns the name of the unit that systemd creates for a mount point, as `systemd-escape --path` does.
+fn mount_unit(directory: &Path) -> String {
+    // Only the parent is resolved: looking up the mount point itself can hang on a dead NFS server.
+    let parent = directory.parent().and_then(|parent| parent.canonicalize().ok());
+    let path = parent.zip(directory.file_name()).map_or_else(|| directory.to_owned(), |(it, name)| it.join(name));
+    let path = path.to_string_lossy();
+    let escaped = path.trim_matches('/').bytes().enumerate().map(|(at, byte)| match byte {
+        b'/' => "-".to_owned(),
+        b'.' if at > 0 => ".".to_owned(),
+        _ if byte.is_ascii_alphanumeric() || b":_".contains(&byte) => char::from(byte).to_string(),
+        _ => format!("\\x{byte:02x}"),
+    });
+    format!("{}.mount", escaped.collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mount_point_has_the_unit_name_that_systemd_gives_it() {
+        assert_eq!(mount_unit(Path::new("/no-such/my data/v1.2/")), "no\\x2dsuch-my\\x20data-v1.2.mount");
+        assert_eq!(mount_unit(Path::new("/.hidden")), "\\x2ehidden.mount");
+    }
 }

@@ -8,7 +8,9 @@ mod find;
 mod hold;
 mod ocf;
 mod role;
+mod service;
 mod start;
+mod state;
 mod status;
 mod stop;
 mod systemd;
@@ -17,6 +19,8 @@ mod wakers;
 
 pub use environment::Scripts;
 pub use find::{Found, Manner};
+pub use hold::RELEASED_UNITS;
+pub(crate) use hold::hold_mount;
 pub use ocf::manual;
 pub use stop::LONGEST_AFTERMATH;
 
@@ -26,34 +30,55 @@ use crate::process::{self, Ending, Finished, Invocation, Kin, Life};
 use crate::runner::span;
 use doubt::Doubt;
 use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceSpec, ScriptName};
+use service::{Service, Snapshot};
+use state::Unit;
 use status::{Answer, Says};
-use std::time::Duration;
-use systemd::Units;
+use std::io;
+use std::time::{Duration, Instant};
 
 /// How long a script's group may take to end after TERM.
 const GRACE: Duration = Duration::from_secs(3);
 /// Exit code that OCF gives to "not installed"; the nearest for a script that is not there.
 const NOT_INSTALLED: i32 = 5;
 
-/// Who runs a resource.
-enum Agent<'a> {
+/// How often a status is repeated because systemd changed the unit while the script was running.
+const STATUS_ATTEMPTS: u32 = 3;
+
+/// What runs a resource on this node.
+enum Agent {
     Script(Found),
-    /// A unit of systemd, by its name.
-    Unit(&'a str),
+    Unit(Service),
+    /// A unit that cannot exist here, with the reason.
+    NoUnit(String),
+    /// Neither a script nor a unit, with the reason.
+    NoScript(String),
 }
 
-/// Who that is on this machine. A name alone is a script, else the unit of that name.
-async fn script_or_unit<'a>(scripts: &Scripts, resource: &'a ResourceSpec) -> Result<Agent<'a>, String> {
+/// Finds the agent of a resource. A plain name is a script, else the unit of that name.
+async fn find_agent(
+    scripts: &Scripts,
+    resource: &ResourceSpec,
+    timeout: Duration,
+    cancel: &Cancel,
+) -> io::Result<Agent> {
+    let unit = |name| unit::named(scripts, name, timeout, cancel);
     let name = match ScriptName::of(&resource.agent) {
-        ScriptName::Unit(name) => return Ok(Agent::Unit(name)),
+        ScriptName::Unit(name) => return Ok(unit(name).map_or_else(Agent::NoUnit, Agent::Unit)),
         ScriptName::Plain(name) => Some(name).filter(|_| resource.args.is_empty()),
         ScriptName::Ocf { .. } => None,
     };
-    match (find::find(scripts, resource), name) {
-        (Ok(found), _) => Ok(Agent::Script(found)),
-        (Err(_), Some(name)) if unit::exists(scripts, name).await => Ok(Agent::Unit(name)),
-        (Err(message), _) => Err(message),
+    let message = match find::find(scripts, resource) {
+        Ok(found) => return Ok(Agent::Script(found)),
+        Err(message) => message,
+    };
+    if let Some(Ok(service)) = name.map(unit) {
+        let state = service.unit().await?;
+        // A unit keeps running when its file is removed or masked.
+        if state.load == "loaded" || !state.is_down() {
+            return Ok(Agent::Unit(service));
+        }
     }
+    Ok(Agent::NoScript(message))
 }
 
 /// One script of one resource, ready to be called.
@@ -63,6 +88,8 @@ struct Call<'a> {
     found: Found,
     kin: Kin,
     doubt: Option<Doubt>,
+    /// The systemd unit of an init script.
+    service: Option<Service>,
 }
 
 /// Does one operation by the resource's script. `remark`: what people should know of one that ended well.
@@ -72,57 +99,72 @@ pub(crate) async fn run(
     cancel: &mut Cancel,
     remark: &mut Option<String>,
 ) -> OpOutcome {
+    let outcome = dispatch(scripts, request, cancel, remark).await;
+    outcome.unwrap_or_else(|error| unknown(&error, cancel))
+}
+
+/// Returns the outcome of an operation that could not find out the state of the resource. It keeps the resource "may be active".
+fn unknown(error: &io::Error, cancel: &Cancel) -> OpOutcome {
+    match cancel.is_cancelled() {
+        true => OpOutcome::Cancelled,
+        false => OpOutcome::Failed { code: None, message: format!("may still be active: {error}") },
+    }
+}
+
+async fn dispatch(
+    scripts: &Scripts,
+    request: &OpRequest,
+    cancel: &mut Cancel,
+    remark: &mut Option<String>,
+) -> io::Result<OpOutcome> {
     let resource = &request.resource;
     let kin = scripts.kin(&resource.id);
-    let agent = script_or_unit(scripts, resource).await;
+    let agent = find_agent(scripts, resource, request.timeout, cancel).await?;
     if matches!(request.action, OpAction::Start | OpAction::MigrateFrom) {
-        absent::note_start(scripts, &resource.id, agent.is_ok());
+        absent::note_start(scripts, &resource.id, !matches!(agent, Agent::NoScript(_)));
     }
     let found = match agent {
-        Ok(Agent::Script(found)) => found,
-        Ok(Agent::Unit(name)) => return unit::run(scripts, request, name, cancel, remark).await,
-        Err(message) => return absent::run(scripts, &kin, request, message).await,
+        Agent::Script(found) => found,
+        Agent::Unit(service) => return unit::run(&service, request, remark).await,
+        Agent::NoUnit(message) => return Ok(unit::missing(message)),
+        Agent::NoScript(message) => return absent::run(scripts, &kin, request, message).await,
     };
     let longer = ocf::patient(scripts, request, &found).await;
     let request = longer.as_ref().unwrap_or(request);
     if let Some(copy) = role::copy_of(request, &scripts.node) {
         let _turn = role::turn(&copy.resource, copy.action, cancel).await;
-        let call = Call { scripts, request: &copy, found, kin: scripts.kin(&copy.resource.id), doubt: None };
-        return role::run(&call, cancel, remark).await;
+        let kin = scripts.kin(&copy.resource.id);
+        let call = Call { scripts, request: &copy, found, kin, doubt: None, service: None };
+        return call.verify_not_installed(role::run(&call, cancel, remark).await).await;
     }
     let _turn = role::turn(resource, request.action, cancel).await;
-    let mut call = Call { scripts, request, found, kin, doubt: None };
-    call.doubt = Doubt::of(&call);
-    match (request.action, call.doubt) {
-        (OpAction::Probe | OpAction::Monitor, Some(doubt)) => call.seen(doubt).await,
-        (OpAction::Probe, None) => {
-            let outcome = call.probe(cancel).await;
-            if outcome == OpOutcome::NotRunning {
-                call.rest().await;
-            }
-            outcome
-        }
-        (OpAction::Monitor, None) => call.monitor(cancel).await,
-        (OpAction::Start, _) => start::run(&call, cancel, remark).await,
-        (OpAction::Stop, _) => stop::run(&call, cancel, remark).await,
-        (OpAction::Notify, _) => call.notify(cancel).await,
-        (OpAction::MigrateTo, _) => call.ask("migrate_to", cancel).await,
-        (OpAction::MigrateFrom, _) => call.ask("migrate_from", cancel).await,
+    let service = Service::of_script(scripts, &found, request.timeout, cancel);
+    let mut call = Call { scripts, request, found, kin, doubt: None, service };
+    call.doubt = Doubt::of(&call)?;
+    match request.action {
+        OpAction::Probe => call.probe(cancel).await,
+        OpAction::Monitor => call.monitor(cancel).await,
+        OpAction::Start => start::run(&call, cancel, remark).await,
+        OpAction::Stop => stop::run(&call, cancel, remark).await,
+        OpAction::Notify => Ok(call.notify(cancel).await),
+        OpAction::MigrateTo => Ok(call.ask("migrate_to", cancel).await),
+        OpAction::MigrateFrom => Ok(call.ask("migrate_from", cancel).await),
     }
 }
 
-/// What shows at once that a service which runs has ended; none: nobody knows a process of it.
+/// Returns a watch on the leading processes of a running service; none if no process is known.
 pub(crate) async fn life(scripts: &Scripts, resource: &ResourceSpec) -> Option<Life> {
-    let leaders = match script_or_unit(scripts, resource).await.ok()? {
-        Agent::Unit(name) => unit::leaders(scripts, name).await,
+    let (timeout, cancel) = (Duration::ZERO, Cancel::never());
+    let leaders = match find_agent(scripts, resource, timeout, &cancel).await.ok()? {
+        Agent::Unit(service) => service.leaders().await.ok()?,
         Agent::Script(found) => {
-            let kin = scripts.kin(&resource.id);
-            let own = census::leaders(if kin.is_grouped() { kin.seen().await } else { kin.alive().await });
-            match systemd::unit_of(scripts, &found).filter(|_| own.is_empty()) {
-                Some(name) => unit::leaders(scripts, &name).await,
+            let own = census::leaders(scripts.kin(&resource.id).started().await.ok()?);
+            match Service::of_script(scripts, &found, timeout, &cancel).filter(|_| own.is_empty()) {
+                Some(service) => service.leaders().await.ok()?,
                 None => own,
             }
         }
+        Agent::NoUnit(_) | Agent::NoScript(_) => return None,
     };
     Life::of(&leaders)
 }
@@ -149,8 +191,7 @@ impl Call<'_> {
             }
             _ => process::run(&invocation, cancel.clone()).await,
         };
-        let finished =
-            finished.map_err(|error| OpOutcome::Failed { code: Some(NOT_INSTALLED), message: cannot_run(&error) })?;
+        let finished = finished.map_err(|error| cannot_run(&error))?;
         match finished.ending {
             Ending::Cancelled => Err(OpOutcome::Cancelled),
             Ending::TimedOut { gone } => {
@@ -177,13 +218,6 @@ impl Call<'_> {
         }
     }
 
-    /// Has systemd start nothing of it by itself.
-    async fn rest(&self) {
-        if let Some(units) = Units::first(self) {
-            units.rest(&self.scripts.systemd).await;
-        }
-    }
-
     /// What the script calls an action.
     fn word_for<'a>(&self, action: &'a str) -> &'a str {
         match (self.found.manner, action) {
@@ -193,88 +227,139 @@ impl Call<'_> {
     }
 
     /// Whether it runs, by what is there and by what was done last.
-    async fn seen(&self, doubt: Doubt) -> OpOutcome {
-        let runs = self.is_there().await || (doubt.started && !doubt.by_processes);
-        if runs { OpOutcome::Ok } else { OpOutcome::NotRunning }
+    async fn seen(&self, doubt: Doubt) -> io::Result<OpOutcome> {
+        let runs = (doubt.started && !doubt.by_processes) || self.is_there().await?;
+        Ok(if runs { OpOutcome::Ok } else { OpOutcome::NotRunning })
+    }
+
+    /// Returns whether the resource is running, by its status and by what systemd reports about its unit.
+    async fn probe(&self, cancel: &Cancel) -> io::Result<OpOutcome> {
+        let outcome = match self.doubt {
+            Some(doubt) => self.seen(doubt).await?,
+            None => self.verify_not_installed(self.probe_status(cancel).await?).await?,
+        };
+        let is_answer = matches!(outcome, OpOutcome::Ok | OpOutcome::NotRunning);
+        let Some(service) = self.service.as_ref().filter(|_| is_answer) else { return Ok(outcome) };
+        let snapshot = match service.snapshot().await {
+            Err(_) if outcome == OpOutcome::Ok => return Ok(outcome),
+            snapshot => snapshot?,
+        };
+        // A status that calls systemctl says "stopped" during a restart, and when systemctl fails.
+        let is_running = |unit: &Unit| unit.is_running_service() || (unit.has_job && unit.has_run);
+        let is_running = outcome == OpOutcome::Ok || snapshot.all().any(is_running);
+        service.adopt(&snapshot.unit, is_running).await?;
+        if is_running {
+            return Ok(OpOutcome::Ok);
+        }
+        let leftovers = snapshot.all().map(Unit::leftovers).collect::<io::Result<Vec<_>>>()?.concat();
+        Ok(self.stopped_with(&leftovers))
     }
 
     /// Whether it runs, by the word of its script and by what is there.
-    async fn probe(&self, cancel: &Cancel) -> OpOutcome {
+    async fn probe_status(&self, cancel: &Cancel) -> io::Result<OpOutcome> {
         let answer = match self.answer(self.request.timeout, cancel).await {
             Ok((answer, _)) if answer.says == Says::Running => answer,
             Ok((answer, finished)) if answer.says == Says::Nothing => {
-                return self.refused("status", finished.ending, &finished);
+                return Ok(self.refused("status", finished.ending, &finished));
             }
-            Ok(_) => return self.remains().await,
-            Err(outcome) => return outcome,
+            Ok(_) => return Ok(self.stopped_with(&self.kin.seen().await?)),
+            Err(outcome) => return Ok(outcome),
         };
-        if self.found.manner == Manner::Ocf || self.is_there().await {
-            return OpOutcome::Ok;
+        if self.found.manner == Manner::Ocf || self.is_there().await.unwrap_or(true) {
+            return Ok(OpOutcome::Ok);
         }
         // An exit code of 0 without a word may be all that this script ever says. Nobody here has started it, and a stop for
         // the sake of that could take it from whoever has it.
-        let unproven = self.found.manner == Manner::Lsb && answer.is_silent() && !self.is_hinted().await;
-        if unproven || self.is_masked().await { OpOutcome::NotRunning } else { OpOutcome::Ok }
+        let unproven = self.found.manner == Manner::Lsb && answer.is_silent() && !self.is_hinted().await?;
+        Ok(if unproven || self.is_masked().await? { OpOutcome::NotRunning } else { OpOutcome::Ok })
     }
 
-    /// Of what does not say that it runs.
-    async fn remains(&self) -> OpOutcome {
-        let left = self.kin.seen().await;
+    /// Removes the code "not installed" from a probe's outcome if the resource has processes, because that code counts as stopped.
+    async fn verify_not_installed(&self, outcome: OpOutcome) -> io::Result<OpOutcome> {
+        let is_probe = self.request.action == OpAction::Probe;
+        Ok(match outcome {
+            OpOutcome::Failed { code: Some(NOT_INSTALLED), message } if is_probe && self.is_there().await? => {
+                OpOutcome::Failed { code: None, message: format!("{message}; the service is still running") }
+            }
+            outcome => outcome,
+        })
+    }
+
+    /// Returns the outcome of a probe whose status did not say "running", given the processes that remain.
+    fn stopped_with(&self, left: &[census::Stat]) -> OpOutcome {
         if left.is_empty() {
             return OpOutcome::NotRunning;
         }
         let message = format!(
             "{} does not say that it runs, and what it left running is there: {}",
             self.status_of(),
-            names(&left)
+            names(left)
         );
         OpOutcome::Failed { code: None, message }
     }
 
     /// Whether processes of it, or units that its script left to systemd, are there.
-    async fn is_there(&self) -> bool {
-        if !self.kin.seen().await.is_empty() || !self.kin.alive().await.is_empty() {
-            return true;
+    async fn is_there(&self) -> io::Result<bool> {
+        if !self.kin.seen().await?.is_empty() || !self.kin.alive().await?.is_empty() {
+            return Ok(true);
         }
-        match Units::first(self) {
-            Some(units) => units.are_active().await,
-            None => false,
+        match &self.service {
+            Some(service) => Ok(!service.unit().await?.is_down()),
+            None => Ok(false),
         }
     }
 
     /// Whether somebody else may have started it: a process of its name, or one that a pid file of that name tells.
-    async fn is_hinted(&self) -> bool {
+    async fn is_hinted(&self) -> io::Result<bool> {
         let agent = self.request.resource.agent.clone();
-        tokio::task::spawn_blocking(move || process::census::named(&agent)).await.unwrap_or(true)
+        census::in_background(move || census::named(&agent)).await
     }
 
     /// Whether systemd starts nothing of it, and its init script says that all is well.
-    async fn is_masked(&self) -> bool {
-        match Units::first(self) {
-            Some(units) => units.are_masked().await,
-            None => false,
-        }
+    async fn is_masked(&self) -> io::Result<bool> {
+        let Some(service) = &self.service else { return Ok(false) };
+        let unit = service.unit().await?;
+        Ok(unit.load == "masked" && unit.is_down())
     }
 
     fn status_of(&self) -> String {
         format!("`{} {}`", self.found.path.display(), self.word_for("status"))
     }
 
-    /// Whether it runs, by the word of its script. Where that only asks systemd, its parts have a word, too.
-    async fn monitor(&self, cancel: &Cancel) -> OpOutcome {
-        match self.status(self.request.timeout, cancel).await {
-            OpOutcome::Ok => match self.dead_part().await {
-                Some(message) => OpOutcome::Failed { code: None, message },
-                None => OpOutcome::Ok,
-            },
-            outcome => outcome,
+    /// Returns whether the resource is still running. For an init script, systemd's view of its unit and parts counts too.
+    async fn monitor(&self, cancel: &Cancel) -> io::Result<OpOutcome> {
+        let deadline = Instant::now() + self.request.timeout;
+        let (mut timeout, mut attempts) = (self.request.timeout, 1);
+        loop {
+            let began = state::monotonic_now();
+            let outcome = match self.doubt {
+                Some(doubt) => self.seen(doubt).await?,
+                None => self.status(timeout, cancel).await,
+            };
+            let Some(service) = &self.service else { return Ok(outcome) };
+            let snapshot = match service.snapshot_after_restart(self.request).await {
+                Ok(Some(snapshot)) => snapshot,
+                Ok(None) => return Ok(OpOutcome::Ok),
+                // The script has answered, and a silent systemd is no reason to restart a service.
+                Err(_) if outcome == OpOutcome::Ok && !cancel.is_cancelled() => return Ok(outcome),
+                Err(error) => return Err(error),
+            };
+            timeout = deadline.saturating_duration_since(Instant::now());
+            let is_stale = snapshot.all().any(|unit| unit.changed_at >= began);
+            if !is_stale || attempts == STATUS_ATTEMPTS || timeout.is_zero() {
+                let failure = self.dead_part(&snapshot).filter(|_| outcome == OpOutcome::Ok);
+                return Ok(failure.map_or(outcome, |message| OpOutcome::Failed { code: None, message }));
+            }
+            attempts += 1;
         }
     }
 
-    /// What became of the units that its script left to systemd, if none of them runs any more.
-    async fn dead_part(&self) -> Option<String> {
-        let part = Units::first(self)?.dead_part().await?;
-        Some(format!("{}, which {} starts, {}", part.name, self.request.resource.agent, unit::fate(&part)))
+    /// Describes a failed part of the script's unit, if no other part is active. A unit that only starts others, as Debian's
+    /// postgresql.service, stays active when they fail.
+    fn dead_part(&self, Snapshot { unit, parts }: &Snapshot) -> Option<String> {
+        let is_empty_shell = unit.is_active() && !parts.iter().any(Unit::is_active);
+        let part = parts.iter().find(|part| is_empty_shell && part.state == "failed" && !part.has_job)?;
+        Some(format!("{}, which {} starts, {}", part.name, self.request.resource.agent, part.fate()))
     }
 
     /// Whether it runs, by the word of its script alone.
@@ -347,12 +432,13 @@ fn quoted(said: &str) -> String {
     }
 }
 
-/// The usual reasons why the kernel does not start a script, with the way out.
-fn cannot_run(error: &process::SpawnError) -> String {
-    let hint = match error.cause.raw_os_error() {
-        Some(libc::ENOEXEC) => "; its first line must name its interpreter, as #!/bin/sh does",
-        Some(libc::ENOENT) => "; the interpreter that its first line names is not installed",
-        _ => "",
+/// Returns the outcome for a script that could not be started. A lack of memory, processes or descriptors is not "not installed".
+fn cannot_run(error: &process::SpawnError) -> OpOutcome {
+    let (code, hint) = match error.cause.raw_os_error() {
+        Some(libc::ENOEXEC) => (Some(NOT_INSTALLED), "; its first line must name its interpreter, as #!/bin/sh does"),
+        Some(libc::ENOENT) => (Some(NOT_INSTALLED), "; the interpreter that its first line names is not installed"),
+        Some(libc::EACCES) => (Some(NOT_INSTALLED), ""),
+        _ => (None, ""),
     };
-    format!("{error}{hint}")
+    OpOutcome::Failed { code, message: format!("{error}{hint}") }
 }

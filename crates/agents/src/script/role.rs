@@ -1,7 +1,7 @@
 //! The right to be the promoted copy of an OCF agent (R-TAKE-3): `promote` takes it, `demote` gives it back, and the monitor
 //! says who has it.
 
-use super::{Call, stop};
+use super::{Call, stop, unknown};
 use crate::cancel::Cancel;
 use crate::process::Ending;
 use hearth_types::{NodeName, OpAction, OpOutcome, OpRequest, ResourceSpec, copy_name, plain_name};
@@ -148,7 +148,7 @@ async fn demote(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<String>) -
         Err(OpOutcome::Cancelled) => return OpOutcome::Cancelled,
         Err(outcome) => said(outcome),
     };
-    let outcome = stop::run(call, cancel, remark).await;
+    let outcome = stop::run(call, cancel, remark).await.unwrap_or_else(|error| unknown(&error, cancel));
     if outcome == OpOutcome::Ok {
         let more = remark.take().map(|more| format!("; {more}")).unwrap_or_default();
         *remark = Some(format!("{why}; so it was stopped{more}"));

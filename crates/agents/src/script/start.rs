@@ -4,10 +4,10 @@ use super::Call;
 use super::doubt::Doubt;
 use super::find::Manner;
 use super::status::Says;
-use super::systemd::Units;
 use crate::cancel::Cancel;
 use crate::process::Ending;
 use hearth_types::OpOutcome;
+use std::io;
 use std::time::{Duration, Instant};
 
 /// How long a service may need until its status says that it runs, once the script has said that it is started.
@@ -25,7 +25,7 @@ const MASKED: &str = "its systemd unit is masked. Use `systemctl unmask`; to kee
 const CANNOT_RUN: std::ops::RangeInclusive<i32> = 126..=127;
 
 /// Starts by the script. What does not run afterwards, by its own word and by what is there, has not been started.
-pub(super) async fn run(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<String>) -> OpOutcome {
+pub(super) async fn run(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<String>) -> io::Result<OpOutcome> {
     let deadline = Instant::now() + call.request.timeout;
     let left = || deadline.saturating_duration_since(Instant::now());
     let distrusted = call.doubt.is_some();
@@ -35,24 +35,24 @@ pub(super) async fn run(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<St
         match call.status(left(), cancel).await {
             OpOutcome::Ok if distrusted => said_so_before = true,
             OpOutcome::NotRunning | OpOutcome::Failed { .. } => {}
-            other => return other,
+            other => return Ok(other),
         }
     }
-    if let Some(units) = Units::first(call) {
-        units.wake(&call.scripts.systemd).await;
+    if let Some(service) = &call.service {
+        service.prepare_start().await?;
     }
     let finished = match call.call("start", left(), cancel).await {
         Ok(finished) => finished,
-        Err(outcome) => return outcome,
+        Err(outcome) => return Ok(outcome),
     };
     match finished.ending {
         Ending::Exited(0) => {}
         // The kernel knows the reason better.
         Ending::Exited(code) if CANNOT_RUN.contains(&code) => match call.call("status", left(), cancel).await {
-            Err(outcome @ OpOutcome::Failed { .. }) => return outcome,
-            _ => return call.refused("start", finished.ending, &finished),
+            Err(outcome @ OpOutcome::Failed { .. }) => return Ok(outcome),
+            _ => return Ok(call.refused("start", finished.ending, &finished)),
         },
-        ending => return call.refused("start", ending, &finished),
+        ending => return Ok(call.refused("start", ending, &finished)),
     }
     *remark = warnings(&finished.said);
     if let Some(warning) = &remark {
@@ -60,50 +60,53 @@ pub(super) async fn run(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<St
     }
     if call.found.manner == Manner::Ocf {
         // Such an agent returns when its service runs, and not before.
-        return OpOutcome::Ok;
+        return Ok(OpOutcome::Ok);
     }
-    let outcome = confirmed(call, deadline, cancel).await;
+    let outcome = confirmed(call, deadline, cancel).await?;
     if outcome == OpOutcome::Ok && said_so_before {
-        affirms(call, "it says that it runs, before its start and after it").await;
+        affirms(call, "it says that it runs, before its start and after it").await?;
     }
-    outcome
+    Ok(outcome)
 }
 
 /// It runs, and its status would say so of anything.
-async fn affirms(call: &Call<'_>, why: &str) {
-    let by_processes = call.is_there().await;
+async fn affirms(call: &Call<'_>, why: &str) -> io::Result<()> {
+    let by_processes = call.is_there().await?;
     Doubt { started: true, by_processes, affirms: true }.keep(call, why);
+    Ok(())
 }
 
 /// What its own status makes of it, and where that does not say yes, what is there.
-async fn confirmed(call: &Call<'_>, deadline: Instant, cancel: &Cancel) -> OpOutcome {
+async fn confirmed(call: &Call<'_>, deadline: Instant, cancel: &Cancel) -> io::Result<OpOutcome> {
     let began = Instant::now();
     let mut pause = FIRST_PAUSE;
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
         let answer = match call.answer(left.max(FIRST_PAUSE), cancel).await {
             Ok((answer, _)) => answer,
-            Err(OpOutcome::Cancelled) => return OpOutcome::Cancelled,
+            Err(OpOutcome::Cancelled) => return Ok(OpOutcome::Cancelled),
             // It was started, and that is all that can be said.
-            Err(_) => return disputed(call, call.is_there().await, "does not answer".to_owned()),
+            Err(_) => return Ok(disputed(call, call.is_there().await?, "does not answer".to_owned())),
         };
         if answer.says == Says::Running {
-            if let Some(message) = call.dead_part().await {
-                return nothing_came(&message);
+            if let Some(service) = &call.service
+                && let Some(message) = call.dead_part(&service.snapshot().await?)
+            {
+                return Ok(nothing_came(&message));
             }
-            if !call.is_there().await {
-                if call.is_masked().await {
-                    return nothing_came(MASKED);
+            if !call.is_there().await? {
+                if call.is_masked().await? {
+                    return Ok(nothing_came(MASKED));
                 }
                 if call.found.manner == Manner::Lsb && answer.is_silent() {
-                    affirms(call, "it exits with 0 without a word, and nothing shows that it runs").await;
-                    return OpOutcome::Ok;
+                    affirms(call, "it exits with 0 without a word, and nothing shows that it runs").await?;
+                    return Ok(OpOutcome::Ok);
                 }
             }
             Doubt::forget(call);
-            return OpOutcome::Ok;
+            return Ok(OpOutcome::Ok);
         }
-        let there = call.is_there().await;
+        let there = call.is_there().await?;
         let patience = match (answer.says, there) {
             _ if call.doubt.is_some() => Duration::ZERO,
             (Says::Stopped, true) => LATE_AND_THERE,
@@ -112,17 +115,17 @@ async fn confirmed(call: &Call<'_>, deadline: Instant, cancel: &Cancel) -> OpOut
         };
         if began.elapsed() >= patience || left <= pause * 2 {
             let said = format!("says {}", answer.quoted());
-            return match (answer.says, there) {
+            return Ok(match (answer.says, there) {
                 (Says::Stopped, false) => {
                     nothing_came(&format!("{} {said}, and no process of it is there", call.status_of()))
                 }
                 _ => disputed(call, there, said),
-            };
+            });
         }
         let mut cancelled = cancel.clone();
         tokio::select! {
             _ = tokio::time::sleep(pause) => {}
-            _ = cancelled.cancelled() => return OpOutcome::Cancelled,
+            _ = cancelled.cancelled() => return Ok(OpOutcome::Cancelled),
         }
         pause *= 2;
     }

@@ -40,6 +40,8 @@ impl Answer {
             },
             _ if by_output(&finished.stdout) => Says::Running,
             _ if says_stopped(&finished.stdout) => Says::Stopped,
+            // 4 is "unknown" in LSB. From 126 on, a shell could not run a command, or the command was killed.
+            (_, Ending::Exited(4 | 126..)) if !explains_usage(&finished.said) => Says::Nothing,
             _ => Says::Neither,
         };
         let text = finished.said.lines().map(str::trim).find(|line| !line.is_empty()).unwrap_or_default();
@@ -148,6 +150,15 @@ mod tests {
     fn answer(manner: Manner, code: i32, text: &str) -> Says {
         let (stdout, said) = (text.to_owned(), text.to_owned());
         Answer::new(manner, &Finished { ending: Ending::Exited(code), stdout, said }).says
+    }
+
+    /// Harm: the tool that a status calls is missing or crashes, and the running service counts as stopped.
+    #[test]
+    fn a_status_that_could_not_check_is_unknown() {
+        for (code, text) in [(127, "dbctl: not found"), (137, "Killed"), (255, ""), (4, "no idea")] {
+            assert_eq!(answer(Manner::Heartbeat, code, text), Says::Nothing, "{code}");
+        }
+        assert_eq!(answer(Manner::Heartbeat, 255, "stopped"), Says::Stopped);
     }
 
     /// Harm: what says nothing counts as a clear no, and what runs is started for ever.

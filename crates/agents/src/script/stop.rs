@@ -4,7 +4,10 @@ use super::Call;
 use super::doubt::Doubt;
 use super::find::Manner;
 use super::hold;
-use super::systemd::{Control, Unit, Units};
+use super::service::{self, StopSet};
+use super::state::Unit;
+use super::systemd::Control;
+use super::wakers;
 use crate::cancel::Cancel;
 use crate::process::Finished;
 use crate::process::census::{self, Stat};
@@ -12,6 +15,7 @@ use crate::runner::span;
 use hearth_types::OpOutcome;
 use nix::sys::signal::Signal;
 use std::fmt;
+use std::io;
 use std::time::{Duration, Instant};
 
 /// How long processes get to end after TERM.
@@ -47,29 +51,40 @@ enum Asked {
 }
 
 /// Stops by the script; then TERM, then KILL to what it left; then the script's status must say that it does not run.
-pub(super) async fn run(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<String>) -> OpOutcome {
-    // What systemd stops with it is asked before: afterwards it may not know any more.
-    let units = Units::of(call).await;
-    call.rest().await;
-    resume(call, &units).await;
-    let mut stages = match ask(call, &units, cancel).await {
+///
+/// # Errors
+/// systemd or /proc did not respond, so the resource may be active.
+pub(super) async fn run(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<String>) -> io::Result<OpOutcome> {
+    match prepare(call).await? {
+        Some(units) => units.unblocking(Box::pin(escalate(call, Some(&units), cancel, remark))).await,
+        None => escalate(call, None, cancel, remark).await,
+    }
+}
+
+async fn escalate(
+    call: &Call<'_>,
+    units: Option<&StopSet<'_>>,
+    cancel: &Cancel,
+    remark: &mut Option<String>,
+) -> io::Result<OpOutcome> {
+    let mut stages = match ask(call, units, cancel).await? {
         Asked::Done(outcome) => {
             if outcome == OpOutcome::Ok {
                 call.kin.remove().await;
                 settle(call);
             }
-            return outcome;
+            return Ok(outcome);
         }
         Asked::Failed(stage) => vec![stage],
     };
     for (signal, wait) in [(Signal::SIGTERM, TERM_WAIT), (Signal::SIGKILL, KILL_WAIT)] {
-        let Some(stage) = end(call, &units, signal, wait, cancel).await else { break };
+        let Some(stage) = end(call, units, signal, wait, cancel).await? else { break };
         stages.push(stage);
         if cancel.is_cancelled() {
-            return OpOutcome::Cancelled;
+            return Ok(OpOutcome::Cancelled);
         }
     }
-    let left = Left::of(call, &units).await;
+    let left = Left::of(call, units).await?;
     if stages.len() == 1 {
         stages.push("no process that it started is left".to_string());
     }
@@ -79,27 +94,36 @@ pub(super) async fn run(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<St
             call.kin.remove().await;
             settle(call);
             *remark = Some(stages.join("; "));
-            return OpOutcome::Ok;
+            return Ok(OpOutcome::Ok);
         }
         OpOutcome::NotRunning => "its status says not running".to_string(),
         OpOutcome::Ok => "its status still says running".to_string(),
         OpOutcome::Failed { message, .. } | OpOutcome::TimedOut { message } => {
             format!("its status is unknown: {message}")
         }
-        OpOutcome::Cancelled => return OpOutcome::Cancelled,
+        OpOutcome::Cancelled => return Ok(OpOutcome::Cancelled),
     };
     if !left.is_empty() {
         stages.push(format!("still there: {left}"));
     }
     stages.push(last);
-    OpOutcome::Failed { code: None, message: format!("may still be active. {}", stages.join("; ")) }
+    Ok(OpOutcome::Failed { code: None, message: format!("may still be active. {}", stages.join("; ")) })
 }
 
-/// Lets go on what of it a signal has stopped: its own stop asks it to end, and would wait for that until its time is over.
-async fn resume(call: &Call<'_>, units: &Units) {
-    let mut all = own(call).await;
-    all.extend(units.ask().await.iter().flat_map(Unit::processes));
-    census::resume(&all);
+/// Prepares the script's stop, and returns the units that stop with it. They are queried now, because systemd may unload them.
+async fn prepare<'a>(call: &'a Call<'_>) -> io::Result<Option<StopSet<'a>>> {
+    // A process that a signal has suspended cannot exit, and the stop would wait for it until its timeout.
+    census::resume(&call.kin.started().await.unwrap_or_default());
+    let Some(service) = &call.service else { return Ok(None) };
+    let unit = service.unit().await?;
+    let units = service.stop_set(&unit).await?;
+    wakers::stop(&service.control, &unit).await?;
+    census::resume(&service::processes(&units.show().await?).unwrap_or_default());
+    if units.would_deadlock().await? {
+        // Before the script, because the unit's own stop may run that script too. The result is verified afterwards.
+        units.stop_now().await?;
+    }
+    Ok(Some(units))
 }
 
 /// The script's own stop, once. It may ask another service, as `tgtadm` asks tgtd, and hang with that: after a while all services
@@ -111,22 +135,18 @@ async fn try_once(call: &Call<'_>, left: Duration, cancel: &Cancel) -> Result<Fi
         finished = &mut stop => return finished,
         () = tokio::time::sleep(SLOW) => {}
     }
-    let mut others = call.kin.neighbours().await;
-    if let Some(control) = Control::of(call.scripts) {
-        let names = hold::all(&call.scripts.systemd);
-        others.extend(control.show(names.iter().map(String::as_str)).await.iter().flat_map(Unit::processes));
+    // This only helps the stop along, so errors are ignored.
+    let mut others = call.kin.neighbours().await.unwrap_or_default();
+    if let Some(control) = Control::of(call.scripts, Duration::ZERO, cancel) {
+        let held = control.show(&hold::all(&control)).await;
+        others.extend(held.and_then(|units| service::processes(&units)).unwrap_or_default());
     }
     census::resume(&others);
     stop.await
 }
 
-/// What its scripts have started, as far as it is known by its control group, if it has one.
-async fn own(call: &Call<'_>) -> Vec<Stat> {
-    if call.kin.is_grouped() { call.kin.seen().await } else { call.kin.alive().await }
-}
-
 /// The script's own stop, a few times with growing pauses, all within the operation's timeout.
-async fn ask(call: &Call<'_>, units: &Units, cancel: &Cancel) -> Asked {
+async fn ask(call: &Call<'_>, units: Option<&StopSet<'_>>, cancel: &Cancel) -> io::Result<Asked> {
     let deadline = Instant::now() + call.request.timeout;
     let mut pause = FIRST_PAUSE;
     let mut tries = 0;
@@ -138,29 +158,29 @@ async fn ask(call: &Call<'_>, units: &Units, cancel: &Cancel) -> Asked {
                 OpOutcome::Failed { message, .. } => message,
                 _ => return ended(call, units, deadline, cancel).await,
             },
-            Err(OpOutcome::TimedOut { message }) => return Asked::Failed(message),
+            Err(OpOutcome::TimedOut { message }) => return Ok(Asked::Failed(message)),
             Err(OpOutcome::Failed { message, .. }) => message,
-            Err(outcome) => return Asked::Done(outcome),
+            Err(outcome) => return Ok(Asked::Done(outcome)),
         };
         // Some scripts refuse to stop what does not run; that is no failure.
         let left = deadline.saturating_duration_since(Instant::now());
         match runs(call, left, cancel).await {
-            OpOutcome::NotRunning if call.kin.alive().await.is_empty() => {
+            OpOutcome::NotRunning if Left::everything(call, units).await?.is_empty() => {
                 tracing::warn!(resource = %call.request.resource.id, why, "stop failed, but it does not run");
-                return Asked::Done(OpOutcome::Ok);
+                return Ok(Asked::Done(OpOutcome::Ok));
             }
-            OpOutcome::Cancelled => return Asked::Done(OpOutcome::Cancelled),
+            OpOutcome::Cancelled => return Ok(Asked::Done(OpOutcome::Cancelled)),
             _ => {}
         }
         let left = deadline.saturating_duration_since(Instant::now());
         if tries >= TRIES || left <= pause * 2 {
             let tried = if tries == 1 { "once".to_string() } else { format!("{tries} times") };
-            return Asked::Failed(format!("asked {tried} within {}: {why}", span(call.request.timeout)));
+            return Ok(Asked::Failed(format!("asked {tried} within {}: {why}", span(call.request.timeout))));
         }
         let mut cancelled = cancel.clone();
         tokio::select! {
             _ = tokio::time::sleep(pause) => {}
-            _ = cancelled.cancelled() => return Asked::Done(OpOutcome::Cancelled),
+            _ = cancelled.cancelled() => return Ok(Asked::Done(OpOutcome::Cancelled)),
         }
         pause *= 2;
     }
@@ -168,20 +188,20 @@ async fn ask(call: &Call<'_>, units: &Units, cancel: &Cancel) -> Asked {
 
 /// Its script says that it is stopped: it is when all of it has ended. A database may write its last pages long after, and
 /// whoever unmounts or starts it elsewhere before that loses them.
-async fn ended(call: &Call<'_>, units: &Units, deadline: Instant, cancel: &Cancel) -> Asked {
+async fn ended(call: &Call<'_>, units: Option<&StopSet<'_>>, deadline: Instant, cancel: &Cancel) -> io::Result<Asked> {
     let began = Instant::now();
     let mut pause = Duration::from_millis(5);
     let mut was_told = false;
     loop {
-        let left = Left::of(call, units).await;
+        let left = Left::of(call, units).await?;
         if left.is_empty() {
             break;
         }
         if Instant::now() >= deadline {
-            return Asked::Failed(format!(
+            return Ok(Asked::Failed(format!(
                 "its stop said that it was done, and {left} did not end within {}",
                 span(call.request.timeout)
-            ));
+            )));
         }
         let is_ocf = call.found.manner == Manner::Ocf;
         if !was_told && began.elapsed() >= if is_ocf { UNSEEN } else { FORGOTTEN } {
@@ -197,13 +217,13 @@ async fn ended(call: &Call<'_>, units: &Units, deadline: Instant, cancel: &Cance
         let mut cancelled = cancel.clone();
         tokio::select! {
             _ = tokio::time::sleep(pause) => {}
-            _ = cancelled.cancelled() => return Asked::Done(OpOutcome::Cancelled),
+            _ = cancelled.cancelled() => return Ok(Asked::Done(OpOutcome::Cancelled)),
         }
         pause = (pause * 2).min(LOOK_AGAIN);
     }
     // Of an OCF agent an exit code of 0 is its word that nothing runs.
     let is_known = call.doubt.is_some() || call.found.manner == Manner::Ocf;
-    Asked::Done(if is_known { OpOutcome::Ok } else { believed(call, deadline, cancel).await })
+    Ok(Asked::Done(if is_known { OpOutcome::Ok } else { believed(call, deadline, cancel).await }))
 }
 
 /// Whether it runs, for a stop that failed. Of what nothing but its orders tells a failed one says no more than before: the
@@ -247,10 +267,16 @@ async fn believed(call: &Call<'_>, deadline: Instant, cancel: &Cancel) -> OpOutc
 }
 
 /// One signal to all processes of the resource; none if there are none.
-async fn end(call: &Call<'_>, units: &Units, signal: Signal, wait: Duration, cancel: &Cancel) -> Option<String> {
-    let targets = Left::everything(call, units).await;
+async fn end(
+    call: &Call<'_>,
+    units: Option<&StopSet<'_>>,
+    signal: Signal,
+    wait: Duration,
+    cancel: &Cancel,
+) -> io::Result<Option<String>> {
+    let targets = Left::everything(call, units).await?;
     if targets.is_empty() {
-        return None;
+        return Ok(None);
     }
     targets.signal(units, signal).await;
     let mut stage = format!("{} sent to {targets}", signal.as_str());
@@ -259,10 +285,10 @@ async fn end(call: &Call<'_>, units: &Units, signal: Signal, wait: Duration, can
     while Instant::now() < until && !cancel.is_cancelled() {
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(Duration::from_millis(100));
-        let left = Left::everything(call, units).await;
+        let left = Left::everything(call, units).await?;
         if left.is_empty() {
             stage.push_str(": they ended");
-            return Some(stage);
+            return Ok(Some(stage));
         }
         if signal == Signal::SIGKILL {
             // What was forked in the meantime.
@@ -270,7 +296,7 @@ async fn end(call: &Call<'_>, units: &Units, signal: Signal, wait: Duration, can
         }
     }
     stage.push_str(&format!(": not all ended within {}", span(wait)));
-    Some(stage)
+    Ok(Some(stage))
 }
 
 /// What of the resource has not ended.
@@ -280,29 +306,32 @@ struct Left {
 }
 
 impl Left {
-    async fn of(call: &Call<'_>, units: &Units) -> Left {
-        Left::with(own(call).await, units).await
+    async fn of(call: &Call<'_>, units: Option<&StopSet<'_>>) -> io::Result<Left> {
+        Left::with(call.kin.started().await?, units).await
     }
 
-    async fn everything(call: &Call<'_>, units: &Units) -> Left {
-        Left::with(call.kin.alive().await, units).await
+    async fn everything(call: &Call<'_>, units: Option<&StopSet<'_>>) -> io::Result<Left> {
+        Left::with(call.kin.alive().await?, units).await
     }
 
-    async fn with(mut processes: Vec<Stat>, units: &Units) -> Left {
-        let (units, others) = units.left().await;
+    async fn with(mut processes: Vec<Stat>, units: Option<&StopSet<'_>>) -> io::Result<Left> {
+        let (units, others) = match units {
+            Some(units) => units.remaining(Unit::is_running_service).await?,
+            None => Default::default(),
+        };
         processes.extend(others);
         processes.sort();
         processes.dedup_by_key(|stat| stat.pid);
-        Left { processes, units }
+        Ok(Left { processes, units })
     }
 
     fn is_empty(&self) -> bool {
         self.processes.is_empty() && self.units.is_empty()
     }
 
-    async fn signal(&self, units: &Units, signal: Signal) {
+    async fn signal(&self, units: Option<&StopSet<'_>>, signal: Signal) {
         census::signal(&self.processes, signal);
-        if !self.units.is_empty() {
+        if let Some(units) = units.filter(|_| !self.units.is_empty()) {
             units.signal(&self.units, signal).await;
         }
     }

@@ -1,8 +1,9 @@
-//! Units of systemd: started, stopped and looked at.
+//! Operations on a resource that is a systemd unit.
 
 use super::bus::Job;
-use super::hold::{hold, is_held};
-use super::systemd::{Control, Unit, Units};
+use super::service::{self, Service, Snapshot, StopSet};
+use super::state::Unit;
+use super::systemd::Control;
 use super::{NOT_INSTALLED, Scripts, wakers};
 use crate::cancel::Cancel;
 use crate::process::census::{self, Stat};
@@ -11,14 +12,12 @@ use crate::reason::said;
 use crate::runner::span;
 use hearth_types::{OpAction, OpOutcome, OpRequest};
 use nix::sys::signal::Signal;
+use std::io;
 use std::time::{Duration, Instant};
 
 /// Kinds of units; a name that ends otherwise is a service.
 const KINDS: [&str; 10] =
     [".service", ".socket", ".target", ".mount", ".automount", ".timer", ".path", ".swap", ".slice", ".scope"];
-/// Between the first two looks at a unit that is on its way; each later one is twice as long.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 /// How long what a unit has left may take to end by itself, and then by TERM.
 const ENDING: Duration = Duration::from_millis(250);
 const TERM_WAIT: Duration = Duration::from_secs(5);
@@ -26,357 +25,247 @@ const TERM_WAIT: Duration = Duration::from_secs(5);
 const STARTING: Duration = Duration::from_secs(3);
 /// How long killed units may take to be gone.
 const KILL_WAIT: Duration = Duration::from_secs(5);
-/// Who calls this, as a unit.
-const DAEMON: &str = "hearthd.service";
 
 /// The full name of a unit; none: no unit can have it.
 fn full(name: &str) -> Option<String> {
     let allowed = |letter: u8| letter.is_ascii_alphanumeric() || b":-_.\\@".contains(&letter);
     let is_name = !name.is_empty() && !name.starts_with(['-', '.']) && name.bytes().all(allowed);
     let suffix = if KINDS.iter().any(|kind| name.ends_with(kind)) { "" } else { ".service" };
-    is_name.then(|| format!("{name}{suffix}"))
+    let is_template = |name: &String| name.rsplit_once('.').is_some_and(|(stem, _)| stem.ends_with('@'));
+    is_name.then(|| format!("{name}{suffix}")).filter(|name| !is_template(name))
 }
 
-/// One order to one unit.
-struct Order<'a> {
-    control: Control,
-    name: String,
+/// Returns the unit of that name, or the reason why there can be none on this node.
+pub(super) fn named(scripts: &Scripts, name: &str, timeout: Duration, cancel: &Cancel) -> Result<Service, String> {
+    let name = full(name).ok_or_else(|| format!("`{name}` is not the name of a systemd unit"))?;
+    match Control::of(scripts, timeout, cancel) {
+        Some(control) => Ok(Service { control, name }),
+        None => Err(format!("{name} cannot run: systemd does not run this machine")),
+    }
+}
+
+/// One operation on one unit.
+struct Operation<'a> {
+    service: &'a Service,
+    control: &'a Control,
     request: &'a OpRequest,
-    deadline: Instant,
 }
 
-/// Does one operation. `remark`: what people should know of one that ended well.
-pub(super) async fn run(
-    scripts: &Scripts,
-    request: &OpRequest,
-    name: &str,
-    cancel: &Cancel,
-    remark: &mut Option<String>,
-) -> OpOutcome {
-    let Some(name) = full(name) else { return missing(format!("`{name}` is not the name of a systemd unit")) };
-    let Some(control) = Control::of(scripts) else {
-        return missing(format!("{name} cannot run: systemd does not run this machine"));
-    };
-    let order = Order { control, name, request, deadline: Instant::now() + request.timeout };
+/// Performs one operation. `remark` receives what operators should know about one that succeeded.
+///
+/// # Errors
+/// The state of the unit is unknown, or the operation was cancelled.
+pub(super) async fn run(service: &Service, request: &OpRequest, remark: &mut Option<String>) -> io::Result<OpOutcome> {
+    let operation = Operation { service, control: &service.control, request };
     match request.action {
-        OpAction::Probe => {
-            // systemd reads the files of a unit that does not run whenever it is asked for it: once is enough.
-            let mut seen = None;
-            let outcome = order.look(cancel, &mut seen).await;
-            if let Some(unit) = seen.filter(|_| outcome == OpOutcome::NotRunning) {
-                wakers::rest(&order.control, &scripts.systemd, &unit).await;
-            }
-            let is_missing = matches!(outcome, OpOutcome::Failed { code: Some(NOT_INSTALLED), .. });
-            if !is_missing && !is_held(&scripts.systemd, &order.name) {
-                order.hold(scripts).await;
-            }
-            outcome
-        }
-        OpAction::Monitor => order.look(cancel, &mut None).await,
-        OpAction::Start => {
-            if !is_held(&scripts.systemd, &order.name) {
-                order.hold(scripts).await;
-            }
-            wakers::wake(&order.control, &scripts.systemd, &order.name).await;
-            order.start(cancel).await
-        }
-        // One that has died is to be back soon: nothing else is asked of it.
-        OpAction::Stop if order.show().await.is_some_and(|unit| unit.is_over()) => OpOutcome::Ok,
-        OpAction::Stop => {
-            order.rest(scripts).await;
-            order.stop(cancel, remark).await
-        }
-        _ => OpOutcome::Ok,
+        OpAction::Probe | OpAction::Monitor => operation.check().await,
+        OpAction::Start => operation.start().await,
+        OpAction::Stop => operation.stop(remark).await,
+        _ => Ok(OpOutcome::Ok),
     }
 }
 
-/// Whether systemd knows a unit of that name.
-pub(super) async fn exists(scripts: &Scripts, name: &str) -> bool {
-    let (Some(name), Some(control)) = (full(name), Control::of(scripts)) else { return false };
-    control.show([name.as_str()]).await.iter().any(|unit| unit.load == "loaded")
-}
-
-/// The processes of a unit and its parts that nobody among them has started.
-pub(super) async fn leaders(scripts: &Scripts, name: &str) -> Vec<Stat> {
-    let (Some(name), Some(control)) = (full(name), Control::of(scripts)) else { return Vec::new() };
-    let mut units = control.show([name.as_str()]).await;
-    let parts: Vec<String> = units.iter().flat_map(|unit| unit.parts.clone()).collect();
-    if !parts.is_empty() {
-        units.extend(control.show(parts.iter().map(String::as_str)).await);
-    }
-    census::leaders(units.iter().flat_map(Unit::processes).collect())
-}
-
-fn missing(message: String) -> OpOutcome {
+/// Returns the outcome for a resource that is not installed on this node.
+pub(super) fn missing(message: String) -> OpOutcome {
     OpOutcome::Failed { code: Some(NOT_INSTALLED), message }
 }
 
-impl Order<'_> {
-    fn left(&self) -> Duration {
-        self.deadline.saturating_duration_since(Instant::now())
-    }
+fn failed(message: String) -> OpOutcome {
+    OpOutcome::Failed { code: None, message }
+}
 
-    async fn show(&self) -> Option<Unit> {
-        self.control.show([self.name.as_str()]).await.pop()
-    }
-
-    async fn rest(&self, scripts: &Scripts) {
-        if let Some(unit) = self.show().await {
-            wakers::rest(&self.control, &scripts.systemd, &unit).await;
-        }
-    }
-
-    async fn hold(&self, scripts: &Scripts) {
-        let parts = self.show().await.map(|unit| unit.parts).unwrap_or_default();
-        hold(&self.control, &scripts.systemd, &[vec![self.name.clone()], parts].concat()).await;
-    }
-
-    /// Whether it runs, once it is not on its way any more; and what systemd said of it.
-    async fn look(&self, cancel: &Cancel, seen: &mut Option<Unit>) -> OpOutcome {
-        let mut pause = FIRST_PAUSE;
+impl Operation<'_> {
+    /// Returns whether the unit is running, once it is no longer between two states.
+    async fn check(&self) -> io::Result<OpOutcome> {
+        let mut backoff = self.control.backoff();
         loop {
-            let Some(unit) = self.show().await else {
-                // Of a machine that is too busy to answer nobody knows that its services have failed.
-                if self.left() > pause && waited(pause, cancel).await.is_ok() {
-                    pause = (pause * 2).min(LONGEST_PAUSE);
-                    continue;
-                }
-                return OpOutcome::Failed { code: None, message: format!("systemd says nothing of {}", self.name) };
+            let snapshot = match self.request.action {
+                OpAction::Monitor => self.service.snapshot_after_restart(self.request).await?,
+                _ => Some(self.service.snapshot().await?),
             };
-            let judged = self.judge(&unit).await;
-            let unit = seen.insert(unit);
-            if let Some(outcome) = judged {
-                return outcome;
+            let Some(snapshot) = snapshot else { return Ok(OpOutcome::Ok) };
+            if let Some(outcome) = self.evaluate(&snapshot)? {
+                if self.request.action == OpAction::Probe && matches!(outcome, OpOutcome::Ok | OpOutcome::NotRunning) {
+                    self.service.adopt(&snapshot.unit, outcome == OpOutcome::Ok).await?;
+                }
+                return Ok(outcome);
             }
-            if self.left() <= pause {
-                return OpOutcome::TimedOut { message: format!("{} is still {}", self.name, unit.state) };
+            if self.control.time_left() <= backoff.pause {
+                let Unit { name, state, .. } = snapshot.unit;
+                return Ok(OpOutcome::TimedOut { message: format!("{name} is still {state}") });
             }
-            if waited(pause, cancel).await.is_err() {
-                return OpOutcome::Cancelled;
-            }
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            backoff.wait().await?;
         }
     }
 
-    /// What its state means; none: it is on its way to another one.
-    async fn judge(&self, unit: &Unit) -> Option<OpOutcome> {
-        let probes = self.request.action == OpAction::Probe;
-        let left = unit.left_over();
-        Some(match unit.state.as_str() {
-            "active" | "reloading" | "refreshing" if probes => OpOutcome::Ok,
-            "active" | "reloading" | "refreshing" => {
-                let parts = self.parts(unit).await;
-                // One that ends has failed, or is started again by somebody: soon that is known.
-                let ends = parts.iter().any(|part| part.state == "deactivating");
-                if ends && self.left() > self.request.timeout / 2 {
-                    return None;
-                }
-                match parts.into_iter().find(|part| part.state == "failed") {
-                    Some(part) => {
-                        let message = format!("{}, which is part of {}, {}", part.name, self.name, fate(&part));
-                        OpOutcome::Failed { code: None, message }
-                    }
-                    None => OpOutcome::Ok,
-                }
+    /// Returns the outcome for a state; none if the unit is between two states.
+    fn evaluate(&self, snapshot: &Snapshot) -> io::Result<Option<OpOutcome>> {
+        let Snapshot { unit, parts } = snapshot;
+        let (name, is_probe) = (&unit.name, self.request.action == OpAction::Probe);
+        if unit.is_up() {
+            return Ok(if is_probe { Some(OpOutcome::Ok) } else { self.evaluate_parts(snapshot) });
+        }
+        if unit.awaits_auto_restart() {
+            return Ok(Some(failed(format!("{name} {}", unit.fate()))));
+        }
+        if !unit.is_down() {
+            return Ok((is_probe && unit.is_active()).then_some(OpOutcome::Ok));
+        }
+        // A job on a unit that has run before is the middle of a restart. A part can be started without its unit.
+        if is_probe && ((unit.has_job && unit.has_run) || parts.iter().any(Unit::is_running_service)) {
+            return Ok(Some(OpOutcome::Ok));
+        }
+        let leftovers = snapshot.all().map(Unit::leftovers).collect::<io::Result<Vec<Vec<Stat>>>>()?.concat();
+        Ok(Some(match unit.load.as_str() {
+            _ if !leftovers.is_empty() => {
+                failed(format!("{name} {}, and left running: {}", unit.fate(), census::names(&leftovers)))
             }
-            "activating" if unit.detail != "auto-restart" => return probes.then_some(OpOutcome::Ok),
-            "deactivating" => return None,
-            "inactive" | "failed" if unit.load != "loaded" => missing(match unit.load.as_str() {
-                "not-found" => format!("there is no systemd unit {}", self.name),
-                "masked" => format!("{} is masked: `systemctl unmask {}`", self.name, self.name),
-                other => format!("systemd cannot use {}: {other}", self.name),
-            }),
-            "inactive" | "failed" if !left.is_empty() => {
-                let (fate, left) = (fate(unit), census::names(&left));
-                OpOutcome::Failed { code: None, message: format!("{} {fate}, and left running: {left}", self.name) }
-            }
-            "inactive" => OpOutcome::NotRunning,
-            _ if probes => OpOutcome::NotRunning,
-            _ => OpOutcome::Failed { code: None, message: format!("{} {}", self.name, fate(unit)) },
+            "loaded" if is_probe || unit.state == "inactive" => OpOutcome::NotRunning,
+            "loaded" => failed(format!("{name} {}", unit.fate())),
+            "not-found" => missing(format!("there is no systemd unit {name}")),
+            "masked" => missing(format!("{name} is masked: `systemctl unmask {name}`")),
+            other => missing(format!("systemd cannot use {name}: {other}")),
+        }))
+    }
+
+    /// Evaluates an active unit by its parts. A unit that only starts others, as Debian's postgresql.service, stays active when
+    /// they fail.
+    fn evaluate_parts(&self, Snapshot { unit, parts }: &Snapshot) -> Option<OpOutcome> {
+        let is_stopping = parts.iter().any(|part| part.state == "deactivating");
+        if is_stopping && self.control.time_left() > self.request.timeout / 2 {
+            return None;
+        }
+        Some(match parts.iter().find(|part| part.state == "failed" && !part.has_job) {
+            Some(part) => failed(format!("{}, which is part of {}, {}", part.name, unit.name, part.fate())),
+            None => OpOutcome::Ok,
         })
     }
 
-    /// A unit that starts others, as Debian's postgresql.service, stays active whatever becomes of them.
-    async fn parts(&self, unit: &Unit) -> Vec<Unit> {
-        match unit.parts.is_empty() {
-            true => Vec::new(),
-            false => self.control.show(unit.parts.iter().map(String::as_str)).await,
-        }
-    }
-
-    async fn start(&self, cancel: &Cancel) -> OpOutcome {
-        let finished = match self.call(Job::Start, &[&self.name], cancel).await {
-            Ok(finished) => finished,
-            Err(outcome) => return outcome,
-        };
-        if finished.ending != Ending::Exited(0) {
-            let Ending::Exited(code) = finished.ending else { return self.refused(None, &finished).await };
-            return self.refused(Some(code), &finished).await;
-        }
-        match self.look(cancel, &mut None).await {
-            OpOutcome::NotRunning => OpOutcome::Failed {
-                code: None,
-                message: format!(
-                    "{} was started and has ended already; one that only does something needs RemainAfterExit=yes",
-                    self.name
-                ),
+    async fn start(&self) -> io::Result<OpOutcome> {
+        self.service.prepare_start().await?;
+        let name = &self.service.name;
+        let finished = self.control.run_job(Job::Start, &[name], self.control.time_left()).await?;
+        Ok(match finished.ending {
+            Ending::Exited(0) => match self.check().await? {
+                OpOutcome::NotRunning => failed(format!(
+                    "{name} was started and has ended already; one that only does something needs RemainAfterExit=yes"
+                )),
+                outcome => outcome,
             },
-            outcome => outcome,
-        }
+            Ending::Exited(code) => self.explain_failed_start(Some(code), &finished).await?,
+            Ending::Signalled(_) => self.explain_failed_start(None, &finished).await?,
+            Ending::TimedOut { .. } => OpOutcome::TimedOut { message: self.overdue() },
+            Ending::Cancelled => OpOutcome::Cancelled,
+        })
     }
 
-    /// What systemctl said, and what the service itself wrote: systemd knows only that it ended.
-    async fn refused(&self, code: Option<i32>, finished: &Finished) -> OpOutcome {
-        let from = format!("_SYSTEMD_UNIT={}", self.name);
+    /// Prefers what the service itself logged: systemd knows only that it ended.
+    async fn explain_failed_start(&self, code: Option<i32>, finished: &Finished) -> io::Result<OpOutcome> {
+        let unit = self.service.unit().await?;
+        let from = format!("_SYSTEMD_UNIT={}", unit.name);
         let wrote = self.control.journal(&["--quiet", "--output=cat", "--lines=3", "--since=-1min", &from]).await;
         let wrote = wrote.lines().map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join("; ");
-        let message = match (wrote.is_empty(), self.show().await) {
-            (false, _) => format!("{} did not start: {wrote}", self.name),
-            (true, Some(unit)) if unit.state == "failed" => format!("{} {}", self.name, fate(&unit)),
-            _ => format!("systemctl start {} failed{}", self.name, said(finished)),
+        let message = match wrote.is_empty() {
+            false => format!("{} did not start: {wrote}", unit.name),
+            true if unit.state == "failed" => format!("{} {}", unit.name, unit.fate()),
+            true => format!("systemctl start {} failed{}", unit.name, said(finished)),
         };
-        OpOutcome::Failed { code, message }
+        Ok(OpOutcome::Failed { code, message })
     }
 
-    /// Its own stop, which systemd ends by force after TimeoutStopSec; then KILL.
-    async fn stop(&self, cancel: &Cancel, remark: &mut Option<String>) -> OpOutcome {
-        let units = Units::one(self.control.clone(), self.name.clone()).with_those_that_stop().await;
-        let mut found = units.ask().await;
-        let (until, mut pause) = (Instant::now() + STARTING, FIRST_PAUSE);
-        let starts =
-            |unit: &Unit| unit.name == self.name && unit.state == "activating" && unit.detail != "auto-restart";
-        while found.iter().any(starts) && Instant::now() < until {
-            if waited(pause, cancel).await.is_err() {
-                return OpOutcome::Cancelled;
-            }
-            pause = (pause * 2).min(LONGEST_PAUSE);
-            found = units.ask().await;
+    async fn stop(&self, remark: &mut Option<String>) -> io::Result<OpOutcome> {
+        let unit = self.service.unit().await?;
+        // A unit that has died should be restarted soon, so skip the other queries.
+        let is_alone = unit.stops.is_empty() && unit.triggers.is_empty();
+        if is_alone && unit.is_down() && !unit.has_job && unit.leftovers()?.is_empty() {
+            return Ok(OpOutcome::Ok);
         }
-        let active: Vec<&str> =
-            found.iter().filter(|unit| unit.is_active || unit.is_moving).map(|unit| unit.name.as_str()).collect();
-        if active.is_empty() {
-            let left = found.iter().flat_map(Unit::left_over).collect();
-            return self.clear(&units, left, cancel, remark).await;
+        wakers::stop(self.control, &unit).await?;
+        let units = self.service.stop_set(&unit).await?;
+        units.unblocking(Box::pin(self.escalate(&unit.name, &units, remark))).await
+    }
+
+    /// Runs the unit's own stop, which systemd ends by force after `TimeoutStopSec=`, and then sends KILL.
+    async fn escalate(&self, name: &str, units: &StopSet<'_>, remark: &mut Option<String>) -> io::Result<OpOutcome> {
+        let mut found = units.show().await?;
+        let (until, mut backoff) = (Instant::now() + STARTING, self.control.backoff());
+        let is_starting = |unit: &Unit| unit.state == "activating" && !unit.awaits_auto_restart();
+        while found.first().is_some_and(is_starting) && Instant::now() < until {
+            backoff.wait().await?;
+            found = units.show().await?;
         }
-        census::resume(&found.iter().flat_map(Unit::processes).collect::<Vec<Stat>>());
-        // Where systemd stops hearthd, alone or with the machine, the unit's own stop is queued behind that, which waits for
-        // this one here.
-        let finished = if self.hearthd_stops().await || self.control.goes_down().await {
-            self.call(Job::StopNow, &active, cancel).await
-        } else {
-            self.call(Job::Stop, &[&self.name], cancel).await
+        if found.iter().all(|unit| unit.is_down() && !unit.has_job) {
+            return self.end_leftovers(units, units.remaining(Unit::is_active).await?.1, remark).await;
+        }
+        census::resume(&service::processes(&found).unwrap_or_default());
+        let finished = match units.would_deadlock().await? {
+            true => units.stop_now().await?,
+            false => self.control.run_job(Job::Stop, &[name], self.control.time_left()).await?,
         };
-        let why = match finished {
-            Ok(finished) if finished.ending == Ending::Exited(0) => "systemctl stop said that it was done".to_owned(),
-            Ok(finished) => format!("systemctl stop failed{}", said(&finished)),
-            Err(OpOutcome::Cancelled) => return OpOutcome::Cancelled,
-            Err(OpOutcome::TimedOut { message }) => message,
-            Err(other) => return other,
+        let why = match finished.ending {
+            Ending::Exited(0) => "systemctl stop said that it was done".to_owned(),
+            Ending::Exited(_) | Ending::Signalled(_) => format!("systemctl stop failed{}", said(&finished)),
+            Ending::TimedOut { .. } => self.overdue(),
+            Ending::Cancelled => return Ok(OpOutcome::Cancelled),
         };
-        let (mut left, processes) = self.remaining(&units, self.left(), cancel).await;
+        let (left, leftovers) = self.await_stopped(units, self.control.time_left()).await?;
         if left.is_empty() {
-            return self.clear(&units, processes, cancel, remark).await;
+            return self.end_leftovers(units, leftovers, remark).await;
         }
         units.signal(&left, Signal::SIGKILL).await;
         let stage = format!("{why}; KILL sent to {}", left.join(", "));
-        let processes;
-        (left, processes) = self.remaining(&units, KILL_WAIT, cancel).await;
+        let (left, leftovers) = self.await_stopped(units, KILL_WAIT).await?;
         if left.is_empty() {
             *remark = Some(format!("{stage}: they ended"));
-            return self.clear(&units, processes, cancel, remark).await;
+            return self.end_leftovers(units, leftovers, remark).await;
         }
-        OpOutcome::Failed {
-            code: None,
-            message: format!("may still be active. {stage}; still there: {}", left.join(", ")),
-        }
+        Ok(failed(format!("may still be active. {stage}; still there: {}", left.join(", "))))
     }
 
-    /// What units have left running that have ended: it may be at its end already; then TERM, then KILL (R-TAKE-8).
-    async fn clear(
+    /// Ends the processes that stopped units have left: waits briefly, then sends TERM, then KILL (R-TAKE-8).
+    async fn end_leftovers(
         &self,
-        units: &Units,
+        units: &StopSet<'_>,
         mut left: Vec<Stat>,
-        cancel: &Cancel,
         remark: &mut Option<String>,
-    ) -> OpOutcome {
+    ) -> io::Result<OpOutcome> {
         let mut stages = Vec::new();
         for (signal, wait) in [(None, ENDING), (Some(Signal::SIGTERM), TERM_WAIT), (Some(Signal::SIGKILL), KILL_WAIT)] {
             if let Some(signal) = signal.filter(|_| !left.is_empty()) {
-                stages.push(format!("{} sent to {}, left by {}", signal.as_str(), census::names(&left), self.name));
+                let name = &self.service.name;
+                stages.push(format!("{} sent to {}, left by {name}", signal.as_str(), census::names(&left)));
                 census::signal(&left, signal);
             }
-            let (until, mut pause) = (Instant::now() + wait, FIRST_PAUSE);
+            let (until, mut backoff) = (Instant::now() + wait, self.control.backoff());
             while !left.is_empty() && Instant::now() < until {
-                if waited(pause, cancel).await.is_err() {
-                    return OpOutcome::Cancelled;
-                }
-                pause = (pause * 2).min(LONGEST_PAUSE);
-                left = units.left().await.1;
+                backoff.wait().await?;
+                left = units.remaining(Unit::is_active).await?.1;
             }
         }
         let told = stages.join("; ");
         if !left.is_empty() {
-            let message = format!("may still be active. {told}; still there: {}", census::names(&left));
-            return OpOutcome::Failed { code: None, message };
+            return Ok(failed(format!("may still be active. {told}; still there: {}", census::names(&left))));
         }
         if !told.is_empty() {
             *remark = Some(told);
         }
-        OpOutcome::Ok
+        Ok(OpOutcome::Ok)
     }
 
-    async fn hearthd_stops(&self) -> bool {
-        self.control.show([DAEMON]).await.iter().any(|unit| unit.is_moving)
-    }
-
-    /// What of it has not ended within that time: the unit itself, and those that are told to stop with it. And processes of
-    /// those that have.
-    async fn remaining(&self, units: &Units, within: Duration, cancel: &Cancel) -> (Vec<String>, Vec<Stat>) {
-        let (until, mut pause) = (Instant::now() + within, FIRST_PAUSE);
+    /// Waits at most `timeout` for the units to stop, and returns [what remains](StopSet::remaining).
+    async fn await_stopped(&self, units: &StopSet<'_>, timeout: Duration) -> io::Result<(Vec<String>, Vec<Stat>)> {
+        let (until, mut backoff) = (Instant::now() + timeout, self.control.backoff());
         loop {
-            let found = units.ask().await;
-            let is_left = |unit: &&Unit| unit.is_moving || (unit.is_active && unit.name == self.name);
-            let left: Vec<String> = found.iter().filter(is_left).map(|unit| unit.name.clone()).collect();
-            if left.is_empty() || Instant::now() >= until || waited(pause, cancel).await.is_err() {
-                return (left, found.iter().flat_map(Unit::left_over).collect());
+            let (left, leftovers) = units.remaining(Unit::is_active).await?;
+            if left.is_empty() || Instant::now() >= until {
+                return Ok((left, leftovers));
             }
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            backoff.wait().await?;
         }
     }
 
-    /// Has systemd do it within the time of the order.
-    async fn call(&self, job: Job, units: &[&str], cancel: &Cancel) -> Result<Finished, OpOutcome> {
-        let finished = self.control.order(job, units, self.left(), cancel).await;
-        let finished =
-            finished.map_err(|error| OpOutcome::Failed { code: Some(NOT_INSTALLED), message: error.to_string() })?;
-        match finished.ending {
-            Ending::Cancelled => Err(OpOutcome::Cancelled),
-            Ending::TimedOut { .. } => {
-                let (action, within) = (self.request.action, span(self.request.timeout));
-                Err(OpOutcome::TimedOut { message: format!("{action} of {} did not end within {within}", self.name) })
-            }
-            Ending::Exited(_) | Ending::Signalled(_) => Ok(finished),
-        }
-    }
-}
-
-/// How it ended, behind its name.
-pub(super) fn fate(unit: &Unit) -> String {
-    let (code, status) = (unit.ended.0.as_str(), &unit.ended.1);
-    match code {
-        "1" => format!("failed: its main process exited with {status}"),
-        "2" | "3" => format!("failed: its main process was ended by signal {status}"),
-        _ if unit.state == "failed" => format!("failed ({})", unit.result),
-        _ => format!("is {} ({})", unit.state, unit.detail),
-    }
-}
-
-/// Whether the pause was not cut short.
-async fn waited(pause: Duration, cancel: &Cancel) -> Result<(), ()> {
-    let mut cancelled = cancel.clone();
-    tokio::select! {
-        () = tokio::time::sleep(pause) => Ok(()),
-        () = cancelled.cancelled() => Err(()),
+    fn overdue(&self) -> String {
+        format!("{} of {} did not end within {}", self.request.action, self.service.name, span(self.request.timeout))
     }
 }
 
@@ -392,6 +281,6 @@ mod tests {
             (name("postgresql@15-main"), name("my.app")),
             ("postgresql@15-main.service".into(), "my.app.service".into())
         );
-        assert_eq!((name("--now"), name("a b"), name("../x"), name("")), Default::default());
+        assert_eq!((name("--now"), name("a b"), name("../x"), name(""), name("db@")), Default::default());
     }
 }

@@ -1,49 +1,52 @@
-//! What starts a unit by itself: sockets, timers and paths of systemd. They rest on a node where the unit is not to run, or the
-//! first client that connects there starts it beside its owner.
+//! Triggers: the sockets, timers and paths that start a unit. They are stopped on a node where the unit should not run;
+//! otherwise the first client that connects there would start a second instance.
 
 use super::bus::Job;
-use super::systemd::{Control, Unit};
-use crate::cancel::Cancel;
+use super::state::Unit;
+use super::systemd::Control;
 use crate::process::Ending;
+use crate::reason::said;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// How long systemd may take for them.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// Time that systemd has to start or stop triggers.
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Where those are noted that rest: beside the drop-in of the unit, and gone with the next boot.
-fn note(folder: &Path, unit: &str) -> PathBuf {
-    folder.join(format!("{unit}.d/hearth-rests"))
+/// Returns the file that lists the stopped triggers of a unit until the next boot.
+fn list_of(control: &Control, unit: &Unit) -> PathBuf {
+    control.unit_dir.join(format!("{}.d/hearth-rests", unit.name))
 }
 
-/// Has them rest until the unit is started here by the cluster.
-pub(super) async fn rest(control: &Control, folder: &Path, unit: &Unit) {
-    if unit.woken_by.is_empty() {
-        return;
-    }
-    let found = control.show(unit.woken_by.iter().map(String::as_str)).await;
-    let active: Vec<&str> = found.iter().filter(|it| it.is_active).map(|it| it.name.as_str()).collect();
+/// Stops the triggers of a unit until the cluster starts the unit on this node.
+///
+/// # Errors
+/// systemd did not respond, so a trigger may still be active.
+pub(super) async fn stop(control: &Control, unit: &Unit) -> io::Result<()> {
+    let found = control.show(&unit.triggers).await?;
+    let active: Vec<&str> = found.iter().filter(|it| it.is_active()).map(|it| it.name.as_str()).collect();
     if active.is_empty() {
-        return;
+        return Ok(());
     }
-    // Noted first: whoever rests and is forgotten is missing at the next start.
-    if let Err(error) = add(&note(folder, &unit.name), &active) {
-        tracing::warn!("{} may start {} beside its owner: {error}", active.join(", "), unit.name);
-        return;
+    // Listed first: a trigger that is stopped but not listed would be missing after the next start.
+    if let Err(error) = add(&list_of(control, unit), &active) {
+        tracing::warn!("{} will not be started again with {}: {error}", active.join(", "), unit.name);
     }
-    // While systemd stops hearthd, their stop would wait for that of the unit, and that one for us.
-    tell(control, Job::StopNow, &active).await;
+    // At shutdown a normal stop would wait for the unit's stop, which waits for hearthd.
+    run(control, Job::StopNow, &active).await
 }
 
-/// Starts them again, before the unit: it gets from them what they listen on.
-pub(super) async fn wake(control: &Control, folder: &Path, unit: &str) {
-    let path = note(folder, unit);
+/// Starts the triggers again. This precedes the start of the unit, which gets its listening sockets from them.
+pub(super) async fn start(control: &Control, unit: &Unit) {
+    let path = list_of(control, unit);
     let Ok(text) = fs::read_to_string(&path) else { return };
-    tell(control, Job::Start, &text.lines().collect::<Vec<&str>>()).await;
-    let _ = fs::remove_file(path); // Else they are started once more, which does nothing.
+    match run(control, Job::Start, &text.lines().collect::<Vec<&str>>()).await {
+        // If the list stays, the triggers are started once more, which does nothing.
+        Ok(()) => drop(fs::remove_file(path)),
+        Err(error) => tracing::warn!("{error}"),
+    }
 }
 
 fn add(path: &Path, names: &[&str]) -> io::Result<()> {
@@ -53,14 +56,14 @@ fn add(path: &Path, names: &[&str]) -> io::Result<()> {
     fs::write(path, all.into_iter().collect::<Vec<&str>>().join("\n"))
 }
 
-async fn tell(control: &Control, job: Job, names: &[&str]) {
-    let finished = control.order(job, names, PATIENCE, &Cancel::never()).await;
-    match finished {
-        Ok(finished) if finished.ending == Ending::Exited(0) => {}
-        Ok(finished) => {
-            let (words, names) = (job.words().join(" "), names.join(" "));
-            tracing::warn!("systemctl {words} {names}: {:?} {}", finished.ending, finished.said);
-        }
-        Err(error) => tracing::warn!("{error}"),
+/// Runs a job. A refusal is only logged, because repeating the job would not help.
+async fn run(control: &Control, job: Job, names: &[&str]) -> io::Result<()> {
+    let finished = control.run_job(job, names, TIMEOUT).await?;
+    let command = [job.arguments(), names].concat().join(" ");
+    match finished.ending {
+        Ending::Exited(0) => {}
+        Ending::Exited(_) => tracing::warn!("`systemctl {command}` failed{}", said(&finished)),
+        _ => return Err(io::Error::other(format!("`systemctl {command}` did not finish"))),
     }
+    Ok(())
 }

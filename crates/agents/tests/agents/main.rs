@@ -18,4 +18,6 @@ mod scripts;
 mod services;
 mod shipped;
 mod units;
+mod units_foreign;
+mod unknown;
 mod watched;

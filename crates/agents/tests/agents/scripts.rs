@@ -278,7 +278,7 @@ async fn only_marked_processes_of_the_same_resource_are_ended() {
     let stop = within(heartbeat(OpAction::Stop, "twins", &["a"]), Duration::from_millis(500));
     assert_eq!(site.run(stop).await, OpOutcome::Ok);
     assert_eq!(site.left().len(), 1, "the other one lives");
-    assert!(census::marked(&["HEARTH_RESOURCE=twins::a".to_string()]).is_empty());
+    assert!(census::marked(&["HEARTH_RESOURCE=twins::a".to_string()]).expect("/proc").is_empty());
 }
 
 #[tokio::test]

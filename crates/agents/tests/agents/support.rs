@@ -58,6 +58,7 @@ impl Site {
         // Nothing of the machine that runs the tests.
         scripts.resource_dirs = vec![dir.path().join("resource.d"), shipped];
         scripts.init_dirs = vec![dir.path().join("init.d")];
+        scripts.systemd = dir.path().join("no-systemd");
         scripts.ocf_root = dir.path().join("ocf");
         scripts.env.insert("SITE".into(), dir.path().join("tmp").display().to_string());
         scripts.env.insert("HA_RSCTMP".into(), dir.path().join("tmp").display().to_string());
@@ -106,7 +107,7 @@ impl Site {
 
     /// Live processes that scripts of this site left.
     pub fn left(&self) -> Vec<census::Stat> {
-        census::marked(&[format!("HEARTH_DIR={}", self.dir.path().display())])
+        census::marked(&[format!("HEARTH_DIR={}", self.dir.path().display())]).expect("/proc")
     }
 }
 

@@ -8,21 +8,25 @@ use std::fs;
 use std::time::Duration;
 
 const SYSTEMCTL: &str = r#"
+[ ! -e "$SITE/silent" ] || exit 1
 [ ! -e "$SITE/busy" ] || { rm "$SITE/busy"; exit 1; }
-becomes() { sed -i "s/^ActiveState=.*/ActiveState=$1/" "$SITE/$2"; }
+becomes() { sed -i --follow-symlinks "s/^ActiveState=.*/ActiveState=$1/" "$SITE/$2"; }
 ends() { [ -e "$SITE/main" ] || return 0; read -r main <"$SITE/main"; kill "$main"; while grep -q 'State:.[^Z]' "/proc/$main/status"; do sleep 0.05; done; }
 case $1 in
 show) shift 2; echo "$*" >>"$SITE/asked"; first=; for unit; do
         [ -z "$first" ] || echo; first=no
+        [ ! -L "$SITE/$unit" ] || unit=$(readlink "$SITE/$unit")
         echo "Id=$unit"; cat "$SITE/$unit" 2>/dev/null || printf 'LoadState=not-found\nActiveState=inactive\n'
       done ;;
-start) echo "$*" >>"$SITE/calls"; [ ! -e "$SITE/broken" ] || { echo "Job for $2 failed." >&2; exit 1; }; becomes active "$2" ;;
-stop) echo "$*" >>"$SITE/calls"; ends
+start) [ "$3" != hearth-shutdown.service ] || exec touch "$SITE/guarded"
+      echo "$*" >>"$SITE/calls"; [ ! -e "$SITE/broken" ] || { echo "Job for $2 failed." >&2; exit 1; }; becomes active "$2" ;;
+stop) echo "$*" >>"$SITE/calls"; ends; [ ! -e "$SITE/hangs" ] || exec touch "$SITE/silent"
+      [ ! -e "$SITE/stubborn" ] || exit 0
       for unit; do [ ! -e "$SITE/$unit" ] || becomes inactive "$unit"; done ;;
 is-system-running) cat "$SITE/system" ;;
 esac"#;
 
-fn with_units(units: &[(&str, &str)]) -> Site {
+pub fn with_units(units: &[(&str, &str)]) -> Site {
     let mut site = Site::new();
     let tools = site.file("bin");
     fs::create_dir(&tools).expect("a directory");
@@ -37,7 +41,7 @@ fn with_units(units: &[(&str, &str)]) -> Site {
     site
 }
 
-fn unit(action: OpAction, name: &str) -> OpRequest {
+pub fn unit(action: OpAction, name: &str) -> OpRequest {
     order(action, resource(AgentClass::Heartbeat, name, &[], ResourceKind::Script))
 }
 
@@ -59,7 +63,8 @@ async fn a_unit_runs_where_the_cluster_says_and_systemd_leaves_it_alone() {
     }
     assert_eq!(site.content("calls"), "start web.service\nstop web.service\n");
     let told = site.content("bin/web.service.d/50-hearth.conf");
-    assert!(told.contains("\nRestart=no\n") && told.contains("\nBefore=hearthd.service\n"), "{told}");
+    assert!(told.contains("\nRestart=no\n") && told.contains("\nBefore=hearth-shutdown.service\n"), "{told}");
+    assert!(site.file("guarded").exists() && !told.contains("hearthd.service"), "that could close an ordering cycle");
     // A name alone is a script first, then the unit.
     assert_eq!(site.run(unit(Start, "web")).await, OpOutcome::Ok);
     site.script("web", "echo stopped");
@@ -71,7 +76,7 @@ async fn what_became_of_a_unit_is_told_in_words() {
     let killed = "ActiveState=failed\nResult=signal\nExecMainCode=2\nExecMainStatus=9";
     let site = with_units(&[
         ("web.service", killed),
-        ("db.service", "ActiveState=active\nConsistsOf=db@main.service"),
+        ("db.service", "ActiveState=active\nConsistsOf=db@main.service\nWants=db@main.service"),
         ("db@main.service", "ActiveState=failed\nExecMainCode=1\nExecMainStatus=3"),
         ("off.service", "LoadState=masked\nActiveState=inactive"),
     ]);
@@ -113,7 +118,7 @@ async fn a_unit_that_is_about_to_have_started_is_stopped_after_that() {
 async fn a_stop_while_hearthd_is_stopped_does_not_wait_for_it() {
     for (system, daemon) in [("stopping", "active"), ("running", "deactivating")] {
         let site = with_units(&[
-            ("db.service", "ActiveState=active\nConsistsOf=db@main.service"),
+            ("db.service", "ActiveState=active\nConsistsOf=db@main.service\nWants=db@main.service"),
             ("db@main.service", "ActiveState=active"),
             ("hearthd.service", &format!("ActiveState={daemon}")),
         ]);
@@ -129,7 +134,7 @@ async fn a_stop_while_hearthd_is_stopped_does_not_wait_for_it() {
 async fn an_init_script_runs_nothing_once_all_that_its_unit_starts_is_dead() {
     let killed = "ActiveState=failed\nExecMainCode=2\nExecMainStatus=9";
     let site = with_units(&[
-        ("db.service", "ActiveState=active\nConsistsOf=db@a.service db@b.service"),
+        ("db.service", "ActiveState=active\nConsistsOf=db@a.service db@b.service\nWants=db@a.service db@b.service"),
         ("db@a.service", killed),
         ("db@b.service", "ActiveState=active"),
     ]);
@@ -144,7 +149,7 @@ async fn an_init_script_runs_nothing_once_all_that_its_unit_starts_is_dead() {
 }
 
 /// A control group for a unit, with a process in it that nobody tells to end; and its path as systemd names it.
-fn with_process(site: &Site) -> (std::process::Child, String) {
+pub fn with_process(site: &Site) -> (std::process::Child, String) {
     let group = site.scripts.kin(&"any".into()).folder().expect("control groups that may be made").join("unit");
     fs::create_dir_all(&group).expect("a control group");
     let worker = std::process::Command::new("sleep").arg("1000").spawn().expect("a process");
@@ -240,7 +245,7 @@ async fn a_socket_rests_where_its_unit_is_not_to_run() {
 #[tokio::test]
 async fn a_part_that_is_about_to_have_failed_is_waited_for() {
     let site = with_units(&[
-        ("db.service", "ActiveState=active\nConsistsOf=db@main.service"),
+        ("db.service", "ActiveState=active\nConsistsOf=db@main.service\nWants=db@main.service"),
         ("db@main.service", "ActiveState=deactivating"),
     ]);
     let monitor = site.run(unit(OpAction::Monitor, "systemd:db"));

@@ -1,20 +1,26 @@
 //! Services of the cluster that the init system would start at boot, before anybody knows which machine may run them.
 //!
-//! systemd asks `hearth-generator` before it starts anything. A drop-in lets such a unit start only once hearthd has run in
-//! this boot: whoever starts it then, the cluster or a person, is not held up.
+//! systemd runs `hearth-generator` before it starts anything. A drop-in makes systemd skip the start of such a unit until the unit
+//! is released: by hearthd when the cluster starts it, or by [`RELEASE`] once all the starts of this boot have been skipped. After
+//! that an operator can start it too.
+//!
+//! The units are ordered only before [`RELEASE`]. Nothing is ordered after that, so it cannot be part of an ordering cycle.
 
 use super::survey::{Machine, services_of};
-use std::collections::BTreeSet;
+use super::units::values;
+use hearth_agents::script::RELEASED_UNITS;
+use std::collections::BTreeMap;
+use std::fs;
 use std::io;
 use std::path::Path;
 
-const NAME: &str = "50-hearth-boot.conf";
-/// `lease` is the first that hearthd writes, and it stays until the next boot.
-const TEXT: &str = "# Written at boot, because the cluster runs this service, and it is enabled, too: `systemctl disable` it.\n\
-    [Unit]\nBefore=hearthd.service\nConditionPathExists=/run/hearth/lease\n";
+const DROP_IN: &str = "50-hearth-boot.conf";
+const RELEASE: &str = "hearth-release.service";
+/// The entry among the released units that shows that [`RELEASE`] has run in this boot.
+const ALL: &str = "all";
 
-/// Writes these drop-ins below `folder` for what the files of `configuration` name, if hearthd itself starts at boot; of which
-/// units. No name is looked up and nothing is judged: there is neither a network nor a log yet.
+/// Writes drop-ins below `folder` for the enabled units that the files of `configuration` name, if hearthd itself is enabled.
+/// Returns the names of those units. Resolves no names and validates nothing: there is neither a network nor a log yet.
 ///
 /// # Errors
 /// The files cannot be read, or the drop-ins not written.
@@ -23,20 +29,48 @@ pub fn hold_back(configuration: &Path, folder: &Path) -> io::Result<Vec<String>>
 }
 
 fn hold_back_on(machine: &Machine, configuration: &Path, folder: &Path) -> io::Result<Vec<String>> {
-    if machine.at_boot("hearthd").is_none() {
-        return Ok(Vec::new());
+    // Generators also run at each `systemctl daemon-reload`.
+    let is_released = machine.root.join("run").join(RELEASED_UNITS).join(ALL).exists();
+    let mut held = BTreeMap::new();
+    if !is_released && machine.at_boot("hearthd").is_some() {
+        for file in ["haresources", "resources.crm"] {
+            let text = super::read_text(&configuration.join(file))?.unwrap_or_default();
+            for unit in text.lines().flat_map(agents).flat_map(|agent| machine.enabled_units(agent)) {
+                held.extend(machine.conditions(&unit));
+            }
+        }
     }
-    let mut units = BTreeSet::new();
-    for file in ["haresources", "resources.crm"] {
-        let text = super::read_text(&configuration.join(file))?.unwrap_or_default();
-        units.extend(text.lines().flat_map(agents).flat_map(|agent| machine.started_with(agent)));
+    write_release(folder, held.keys().filter(|unit| !unit.contains("@.")))?;
+    for (unit, conditions) in &held {
+        let directory = folder.join(format!("{unit}.d"));
+        fs::create_dir_all(&directory)?;
+        let comment = "# Written at boot: the cluster runs this unit, but it is also enabled. Use `systemctl disable`.";
+        fs::write(directory.join(DROP_IN), format!("{comment}\n[Unit]\nBefore={RELEASE}\n{conditions}"))?;
     }
-    for unit in &units {
-        let folder = folder.join(format!("{unit}.d"));
-        std::fs::create_dir_all(&folder)?;
-        std::fs::write(folder.join(NAME), TEXT)?;
+    Ok(held.into_keys().collect())
+}
+
+/// Writes the unit that releases `units`, and makes each start of hearthd pull it in.
+fn write_release<'a>(folder: &Path, units: impl Iterator<Item = &'a String>) -> io::Result<()> {
+    let names = units.map(String::as_str).chain([ALL]);
+    let paths: String = names.map(|name| format!(" /run/{RELEASED_UNITS}/{}", name.replace('\\', "\\\\"))).collect();
+    let text = format!(
+        "[Unit]\nDescription=Allow cluster resources to be started\nDefaultDependencies=no\n\
+        [Service]\nType=oneshot\nExecStart=/bin/mkdir -p{paths}\n"
+    );
+    let wants = folder.join("hearthd.service.wants");
+    fs::create_dir_all(&wants)?;
+    fs::write(folder.join(RELEASE), text)?;
+    match std::os::unix::fs::symlink(format!("../{RELEASE}"), wants.join(RELEASE)) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        linked => linked,
     }
-    Ok(units.into_iter().collect())
+}
+
+/// Returns the conditions under which a released unit starts. `lease` is the first file that hearthd writes, and it stays until
+/// the next boot.
+fn once_released(unit: &str) -> String {
+    format!("ConditionPathExists=/run/hearth/lease\nConditionPathExists=/run/{RELEASED_UNITS}/{unit}\n")
 }
 
 /// Words of a line that may be agents. The first is a node, or a word of crm syntax.
@@ -47,45 +81,96 @@ fn agents(line: &str) -> impl Iterator<Item = &str> {
 }
 
 impl Machine {
-    /// Units that start at boot and are what that agent runs, with the template of their parts.
-    fn started_with(&self, agent: &str) -> Vec<String> {
-        // One of a template may be started by the unit of the same name, whose links are made at this very moment.
+    /// Returns the units of an agent that start at boot.
+    fn enabled_units(&self, agent: &str) -> Vec<String> {
+        // An instance may be started by the unit of the same name, whose links another generator is creating right now.
         let whole = |name: &str| name.split_once('@').map(|(whole, _)| whole.to_owned());
         let is_started =
             |name: &&str| self.at_boot(name).or_else(|| whole(name).and_then(|whole| self.at_boot(&whole))).is_some();
-        let units = services_of(agent).into_iter().filter(is_started).map(|name| self.named(name));
-        let parts = |unit: &str| unit.strip_suffix(".service").map(|name| format!("{name}@.service"));
-        units.flat_map(|unit| [parts(&unit).filter(|_| !unit.contains('@')), Some(unit)]).flatten().collect()
+        let is_name = |name: &&str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":-_.\\@".contains(&byte));
+        services_of(agent).into_iter().filter(is_name).filter(is_started).map(|name| self.named(name)).collect()
+    }
+
+    /// Returns the conditions that hold back a unit and its parts, by unit name.
+    fn conditions(&self, unit: &str) -> Vec<(String, String)> {
+        let names = self.parts(unit).into_iter().chain([unit.to_owned()]);
+        let mut all: Vec<_> = names.map(|name| (name.clone(), once_released(&name))).collect();
+        let Some(stem) = unit.strip_suffix(".service").filter(|stem| !stem.contains('@')) else { return all };
+        // Another generator may make the unit start instances, as that of PostgreSQL does. Its links are known only when an
+        // instance starts. Conditions with `|` are alternatives, so they would mix with any that the template has itself.
+        let template = format!("{stem}@.service");
+        let text = self.unit_text(&template);
+        if values(&text, "PartOf").flat_map(str::split_whitespace).any(|name| self.named(name) == unit) {
+            let conditions = match text.contains("=|") {
+                true => once_released(unit),
+                false => format!(
+                    "ConditionPathExists=|/run/{RELEASED_UNITS}/{unit}\n\
+                    ConditionPathIsSymbolicLink=|!/run/systemd/generator/{unit}.wants/%n\n"
+                ),
+            };
+            all.push((template, conditions));
+        }
+        all
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::survey::machine;
     use super::*;
-    use std::os::unix::fs::symlink;
+
+    const WANTS: &str = "etc/systemd/system/multi-user.target.wants";
+
+    /// Returns the root of a node with these units enabled, and the units that the generator holds back there.
+    fn generate(files: &[(&str, &str)], enabled: &[&str]) -> (tempfile::TempDir, Vec<String>) {
+        let links: Vec<String> = enabled.iter().map(|unit| format!("{WANTS}/{unit}")).collect();
+        let links: Vec<(&str, &str)> = links.iter().map(|link| (link.as_str(), "/dev/null")).collect();
+        let (root, machine) = machine(files, &links);
+        let held = hold_back_on(&machine, &root.path().join("ha.d"), &root.path().join("out")).unwrap();
+        (root, held)
+    }
 
     /// Harm: after a power cut both machines start the database before either knows of the other.
     #[test]
     fn what_the_cluster_has_waits_for_it_at_boot() {
-        let root = tempfile::tempdir().unwrap();
-        let wants = root.path().join("etc/systemd/system/multi-user.target.wants");
-        std::fs::create_dir_all(&wants).unwrap();
-        let enable = |unit: &str| symlink("/dev/null", wants.join(unit)).unwrap();
-        ["postgresql.service", "nginx.service", "ssh.service", "app@1.service", "vpn.service"]
-            .iter()
-            .for_each(|unit| enable(unit));
-        let files = root.path().join("files");
-        std::fs::create_dir_all(&files).unwrap();
         let text =
             "nginx 10.0.0.50 ocf:heartbeat:pgsql::pgdata=/srv \\\n  systemd:app@1 systemd:vpn@home redis # ssh\n";
-        std::fs::write(files.join("haresources"), text).unwrap();
-        let held = || {
-            let machine = Machine::at(root.path());
-            hold_back_on(&machine, &files, &root.path().join("out")).unwrap()
-        };
-        assert!(held().is_empty(), "without hearthd nobody would start them");
-        enable("hearthd.service");
-        assert_eq!(held(), ["app@1.service", "postgresql.service", "postgresql@.service", "vpn@home.service"]);
-        assert!(root.path().join("out/postgresql@.service.d").join(NAME).is_file());
+        let files =
+            [("ha.d/haresources", text), ("lib/systemd/system/postgresql@.service", "PartOf=postgresql.service")];
+        let enabled =
+            ["hearthd.service", "postgresql.service", "nginx.service", "ssh.service", "app@1.service", "vpn.service"];
+        assert!(generate(&files, &enabled[1..]).1.is_empty(), "without hearthd nobody would start them");
+        let (root, held) = generate(&files, &enabled);
+        assert_eq!(held, ["app@1.service", "postgresql.service", "postgresql@.service", "vpn@home.service"]);
+        let read = |path: &str| fs::read_to_string(root.path().join("out").join(path)).unwrap();
+        let release = read("hearthd.service.wants/hearth-release.service");
+        assert!(release.contains(" /run/hearth/released/postgresql.service "), "{release}");
+        // Any other ordering could close a cycle.
+        for unit in held {
+            let text = read(&format!("{unit}.d/{DROP_IN}"));
+            assert_eq!(values(&text, "Before").chain(values(&text, "After")).collect::<Vec<_>>(), [RELEASE]);
+        }
+        assert!(release.contains("DefaultDependencies=no") && !release.contains("Before="), "{release}");
+    }
+
+    /// Harm: the parts of a target start on every node; or an unrelated instance, such as the operators' VPN, starts on none.
+    #[test]
+    fn only_the_parts_that_a_unit_starts_are_held_back_with_it() {
+        let files = [
+            ("ha.d/haresources", "a systemd:shop.target systemd:vpn\n"),
+            ("lib/systemd/system/shop.target", "Wants=cart.service network.target"),
+            ("lib/systemd/system/cart.service", "PartOf=shop.target"),
+            ("lib/systemd/system/report.service", "PartOf=shop.target"),
+            ("lib/systemd/system/vpn@.service", ""),
+        ];
+        let enabled = ["hearthd.service", "shop.target", "report.service", "vpn.service", "vpn@admin.service"];
+        assert_eq!(generate(&files, &enabled).1, ["cart.service", "shop.target", "vpn.service"]);
+    }
+
+    /// Harm: a unit is added to the cluster after the boot, and `systemctl restart` stops it without starting it again.
+    #[test]
+    fn nothing_is_held_back_after_the_release() {
+        let files = [("ha.d/haresources", "a systemd:web\n"), ("run/hearth/released/all", "")];
+        assert!(generate(&files, &["hearthd.service", "web.service"]).1.is_empty());
     }
 }

@@ -16,12 +16,28 @@ const FOLDERS: [&str; 5] = [
 ];
 /// Units that start the service of the same name.
 const WAKERS: [&str; 3] = ["socket", "timer", "path"];
+/// Longest chain of aliases that is followed.
+const MAX_ALIASES: usize = 16;
 
 /// With its kind; what ends otherwise is a service.
 fn full(name: &str) -> String {
     let kinds = ["service", "target", "mount", "automount", "swap", "slice", "scope"];
     let has_kind = name.rsplit_once('.').is_some_and(|(_, kind)| kinds.contains(&kind) || WAKERS.contains(&kind));
     if has_kind { name.to_owned() } else { format!("{name}.service") }
+}
+
+/// Splits `db@main.service` into its template `db@.service` and the instance `main`; none for any other kind of name.
+fn split_instance(unit: &str) -> Option<(String, &str)> {
+    let (prefix, rest) = unit.split_once('@')?;
+    let (instance, kind) = rest.rsplit_once('.')?;
+    (!instance.is_empty()).then(|| (format!("{prefix}@.{kind}"), instance))
+}
+
+/// Returns the values of every assignment to a setting in the text of a unit.
+pub(super) fn values<'a>(text: &'a str, setting: &'a str) -> impl DoubleEndedIterator<Item = &'a str> {
+    text.lines()
+        .filter_map(move |line| line.trim().strip_prefix(setting)?.trim_start().strip_prefix('='))
+        .map(str::trim)
 }
 
 /// The unit by which a resource runs; none: systemd is not asked. `true`: by an init script.
@@ -80,24 +96,47 @@ impl Machine {
 
     /// Whether it only does something, and has stopped after that.
     fn ends_at_once(&self, unit: &str) -> bool {
-        let template =
-            unit.split_once('@').and_then(|(name, rest)| Some(format!("{name}@.{}", rest.rsplit_once('.')?.1)));
-        let mut text = String::new();
-        for unit in template.into_iter().chain([unit.to_owned()]) {
-            let own = self.unit_file(&unit).and_then(|path| super::read_text(&path).ok().flatten());
-            text.extend(own);
-            for folder in FOLDERS.iter().map(|folder| format!("{folder}/{unit}.d")) {
-                text.extend(
-                    self.names(&folder).iter().map(|name| format!("\n{}", self.text(&format!("{folder}/{name}")))),
-                );
+        let text = self.unit_text(unit);
+        let last = |setting| values(&text, setting).next_back();
+        last("Type") == Some("oneshot") && !matches!(last("RemainAfterExit"), Some("yes" | "true" | "on" | "1"))
+    }
+
+    /// Returns the file of a unit followed by its drop-ins, including those of its template and its aliases.
+    pub(super) fn unit_text(&self, unit: &str) -> String {
+        let template = split_instance(unit).map(|(template, _)| template);
+        let file = self.unit_file(unit).or_else(|| self.unit_file(template.as_ref()?));
+        let mut text = file.and_then(|path| super::read_text(&path).ok().flatten()).unwrap_or_default();
+        let directories = template.iter().map(String::as_str).chain([unit]).flat_map(|it| self.directories(it, ".d"));
+        let mut drop_ins = BTreeMap::new();
+        for directory in directories {
+            for name in self.names(&directory).into_iter().filter(|name| name.ends_with(".conf")) {
+                drop_ins.entry(name.clone()).or_insert_with(|| format!("{directory}/{name}"));
             }
         }
-        let said = |name: &str| {
-            let mut values =
-                text.lines().filter_map(|line| line.trim().strip_prefix(name)?.trim_start().strip_prefix('='));
-            values.next_back().map(str::trim)
+        text.extend(drop_ins.values().map(|path| format!("\n{}", self.text(path))));
+        text
+    }
+
+    /// Returns the directories such as `UNIT.d` or `UNIT.wants` that apply to a unit, under any of its names.
+    fn directories(&self, unit: &str, suffix: &str) -> Vec<String> {
+        let applies = |name: &String| name.strip_suffix(suffix).is_some_and(|name| self.named(name) == unit);
+        let below = |folder: &str| -> Vec<String> {
+            self.names(folder).into_iter().filter(applies).map(|name| format!("{folder}/{name}")).collect()
         };
-        said("Type") == Some("oneshot") && !matches!(said("RemainAfterExit"), Some("yes" | "true" | "on" | "1"))
+        FOLDERS.into_iter().flat_map(below).collect()
+    }
+
+    /// Returns the units that a unit starts and that declare `PartOf=` it. Links that generators create are not seen.
+    pub(super) fn parts(&self, unit: &str) -> Vec<String> {
+        let text = self.unit_text(unit);
+        let written = ["Wants", "Requires", "BindsTo"].into_iter().flat_map(|setting| values(&text, setting));
+        let linked = [".wants", ".requires"].into_iter().flat_map(|suffix| self.directories(unit, suffix));
+        let started =
+            written.flat_map(str::split_whitespace).map(str::to_owned).chain(linked.flat_map(|it| self.names(&it)));
+        let is_part = |part: &String| {
+            values(&self.unit_text(part), "PartOf").flat_map(str::split_whitespace).any(|it| self.named(it) == unit)
+        };
+        started.map(|name| self.named(&name)).filter(is_part).collect()
     }
 
     /// The file that systemd reads for a unit.
@@ -106,11 +145,29 @@ impl Machine {
         paths.into_iter().find(|path| path.symlink_metadata().is_ok())
     }
 
-    /// The full name of a unit behind its other names; none: systemd has none of its own for that service.
+    /// Returns the name of a unit after following its aliases; none if systemd has no unit file for that name.
     pub(super) fn unit(&self, name: &str) -> Option<String> {
-        let path = self.unit_file(&full(name))?;
-        let target = std::fs::read_link(&path).ok().filter(|target| target != Path::new("/dev/null"));
-        Some(target.unwrap_or(path).file_name()?.to_string_lossy().into_owned())
+        let name = full(name);
+        self.unit_file(&name).or_else(|| self.unit_file(&split_instance(&name)?.0))?;
+        std::iter::successors(Some(name), |name| self.alias_target(name)).take(MAX_ALIASES).last()
+    }
+
+    /// Returns the unit that a name, or its template, is an alias of.
+    fn alias_target(&self, name: &str) -> Option<String> {
+        let instance = split_instance(name);
+        let path = self.unit_file(name).or_else(|| self.unit_file(&instance.as_ref()?.0))?;
+        let target = std::fs::read_link(path).ok()?;
+        // A link to a file outside the unit directories only supplies the content; the name stays.
+        let directory = target.parent()?;
+        if directory.is_absolute() && !FOLDERS.iter().any(|folder| directory.ends_with(folder)) {
+            return None;
+        }
+        let target = target.file_name()?.to_str()?;
+        let target = match instance {
+            Some((_, instance)) => target.replacen("@.", &format!("@{instance}."), 1),
+            None => target.to_owned(),
+        };
+        (target != name && full(&target) == target).then_some(target)
     }
 
     /// The same; as it is written where there is none.
@@ -120,7 +177,8 @@ impl Machine {
 
     /// Whether systemd starts it for nobody.
     pub(super) fn is_masked(&self, name: &str) -> bool {
-        let path = self.unit_file(&full(name));
+        let unit = self.named(name);
+        let path = self.unit_file(&unit).or_else(|| self.unit_file(&split_instance(&unit)?.0));
         path.is_some_and(|path| std::fs::read_link(path).is_ok_and(|target| target == Path::new("/dev/null")))
     }
 
@@ -154,7 +212,8 @@ impl Machine {
         let (stem, kind) = unit.rsplit_once('.')?;
         let wakers = WAKERS.iter().filter(|_| kind == "service").map(|kind| format!("{stem}.{kind}"));
         let names: Vec<String> = [unit.to_owned()].into_iter().chain(wakers).collect();
-        self.wants("etc/systemd/system").find_map(|(_, wants)| wants.into_iter().find(|it| names.contains(it)))
+        self.wants("etc/systemd/system")
+            .find_map(|(_, wants)| wants.into_iter().find(|it| names.contains(&self.named(it))))
     }
 
     /// Units that start others, by the links in a folder, and those.
@@ -216,6 +275,33 @@ mod tests {
             [true, true, false, false]
         );
     }
+
+    /// Harm: a unit that the cluster knows by an alias is masked, enabled or listed twice, and `hearth check` is silent.
+    #[test]
+    fn an_alias_stands_for_its_unit() {
+        let files = [
+            ("lib/systemd/system/store.service", ""),
+            ("lib/systemd/system/job@.service", "[Service]\nType=oneshot\n"),
+            ("etc/systemd/system/task@.service.d/stay.conf", "[Service]\nRemainAfterExit=yes\n"),
+            ("lib/systemd/system/off.service", ""),
+        ];
+        let links = [
+            ("lib/systemd/system/shop.service", "store.service"),
+            ("etc/systemd/system/market.service", "/lib/systemd/system/shop.service"),
+            ("etc/systemd/system/multi-user.target.wants/shop.service", "/lib/systemd/system/store.service"),
+            ("lib/systemd/system/task@.service", "job@.service"),
+            ("etc/systemd/system/job@a.service", "/lib/systemd/system/job@.service"),
+            ("etc/systemd/system/own.service", "/opt/own/own-v2.service"),
+            ("lib/systemd/system/dark.service", "off.service"),
+            ("etc/systemd/system/off.service", "/dev/null"),
+        ];
+        let (_folder, machine) = machine(&files, &links);
+        let names = ["market", "task@b", "job@a", "own"].map(|name| machine.named(name));
+        assert_eq!(names, ["store.service", "job@b.service", "job@a.service", "own.service"]);
+        assert_eq!(machine.at_boot("market").as_deref(), Some("systemctl disable shop.service"));
+        assert!(machine.is_masked("dark") && !machine.ends_at_once("job@b.service"));
+    }
+
     #[test]
     fn a_unit_that_only_does_something_is_seen() {
         let once = "[Service]\nType=oneshot\nExecStart=/bin/true\n";

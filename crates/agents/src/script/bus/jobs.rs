@@ -1,136 +1,116 @@
-//! Jobs: a call only queues the start or the stop of a unit, and a signal tells later how that went.
+//! systemd jobs. A method call only queues the start or stop of a unit; a signal reports the result later.
 
-use super::{ANSWERED, AT_ONCE, Bus, DRIVER, MANAGER, Message, PROPERTIES, REFUSED, Reader, SIGNAL, SYSTEMD, wrong};
-use std::collections::{BTreeMap, BTreeSet};
+use super::{MANAGER, MANAGER_INTERFACE, PROPERTIES, SYSTEMD, bounded, connect};
+use futures_util::StreamExt;
+use std::collections::BTreeSet;
 use std::io;
+use std::num::NonZeroUsize;
 use std::path::Path;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
+use zbus::{Connection, MessageStream, ObjectPath, OwnedObjectPath, fdo};
 
-/// Connections at once: the bus lets one user have 256, and others of the same user need it, too.
-static PLACES: Semaphore = Semaphore::const_new(32);
-/// After so long without a word the jobs are asked for: systemd forgets whom to tell when it executes itself anew.
-const SILENCE: Duration = Duration::from_secs(5);
-/// What is told to us.
-const ENDED: &str = "type='signal',sender='org.freedesktop.systemd1',interface='org.freedesktop.systemd1.Manager',\
-    member='JobRemoved'";
-/// The error that a job which has ended answers with.
-const GONE: &str = "org.freedesktop.DBus.Error.UnknownObject";
+/// Limits the connections for jobs: the bus allows 256 for each user, and other programs need some.
+static CONNECTIONS: Semaphore = Semaphore::const_new(32);
+/// Time without a signal after which the jobs are polled: systemd may drop subscribers when it re-executes itself.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// Signals that may arrive, for anybody's jobs, while a method call is pending. A full queue would block its response.
+const QUEUED_SIGNALS: usize = 1024;
+const JOB_REMOVED: &str = "type='signal',sender='org.freedesktop.systemd1',\
+    interface='org.freedesktop.systemd1.Manager',member='JobRemoved'";
 
-/// What systemd is to do with units.
+/// An operation on units.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::script) enum Job {
     Start,
+    /// A start that neither waits for other jobs nor starts other units.
+    StartNow,
     Stop,
-    /// Without waiting for what is queued before it.
+    /// A stop that neither waits for other jobs nor stops other units.
     StopNow,
 }
 
 impl Job {
-    /// Method and mode.
-    fn call(self) -> (&'static str, &'static str) {
+    /// Returns the D-Bus method and the job mode.
+    fn method(self) -> (&'static str, &'static str) {
         match self {
             Job::Start => ("StartUnit", "replace"),
+            Job::StartNow => ("StartUnit", "ignore-dependencies"),
             Job::Stop => ("StopUnit", "replace"),
             Job::StopNow => ("StopUnit", "ignore-dependencies"),
         }
     }
 
-    /// The same for `systemctl`.
-    pub(in crate::script) fn words(self) -> &'static [&'static str] {
+    /// Returns the arguments of `systemctl`.
+    pub(in crate::script) fn arguments(self) -> &'static [&'static str] {
         match self {
             Job::Start => &["start"],
+            Job::StartNow => &["start", "--job-mode=ignore-dependencies"],
             Job::Stop => &["stop"],
             Job::StopNow => &["stop", "--job-mode=ignore-dependencies"],
         }
     }
 }
 
-/// Has units started or stopped, and returns when systemd is done with all of them: what `systemctl` would say of the first that
-/// went wrong. Where it cannot be known any more how a job ended, only that it did, nothing is said of it. What is dropped meanwhile
-/// goes on.
+/// Queues a job for each unit and waits for all of them. Returns the message of the first job that is known to have failed.
+///
+/// A job can end without a known result, so the caller must query the units afterwards. Dropping the future cancels no job.
 ///
 /// # Errors
-/// There is no bus, it was lost meanwhile, or systemd refuses. `systemctl` may do the same again: it joins a job that is there.
+/// There is no bus, it stopped responding, or systemd refused the job. Repeating the job with `systemctl` is safe: systemd
+/// merges it with the queued one.
 pub(in crate::script) async fn run(socket: &Path, job: Job, units: &[&str]) -> io::Result<Option<String>> {
-    follow(socket, job, units, SILENCE).await
+    run_polling(socket, job, units, POLL_INTERVAL).await
 }
 
-async fn follow(socket: &Path, job: Job, units: &[&str], silence: Duration) -> io::Result<Option<String>> {
-    let _place = PLACES.try_acquire().map_err(|_| wrong("is asked by too many"))?;
-    if units.len() > AT_ONCE {
-        return Err(wrong("cannot be asked for so much"));
-    }
-    let mut bus = Bus::open(socket).await?;
-    // First: or the end of a short job is missed.
-    bus.call(DRIVER, DRIVER.0, "AddMatch", &[ENDED]);
-    let manager = (SYSTEMD, MANAGER);
-    bus.call(manager, "org.freedesktop.systemd1.Manager", "Subscribe", &[]);
-    let (method, mode) = job.call();
-    let queue = |unit: &&str| bus.call(manager, "org.freedesktop.systemd1.Manager", method, &[unit, mode]);
-    let mut waits = Waits { calls: units.iter().map(queue).collect(), ..Waits::default() };
-    bus.send().await?;
-    while !(waits.calls.is_empty() && waits.jobs.is_empty()) {
-        if let Ok(heard) = timeout(silence, bus.listen()).await {
-            heard?;
-            waits.hear(&bus.message().await?)?;
+async fn run_polling(socket: &Path, job: Job, units: &[&str], interval: Duration) -> io::Result<Option<String>> {
+    let _permit = CONNECTIONS.try_acquire().map_err(io::Error::other)?;
+    // A connection of its own, because closing it ends the subscription.
+    let bus = connect(socket).await?;
+    let (mut signals, mut pending) = bounded(socket, queue(&bus, job, units)).await?.map_err(io::Error::other)?;
+    let mut failure = None;
+    while !pending.is_empty() {
+        let Ok(signal) = timeout(interval, signals.next()).await else {
+            for path in pending.clone() {
+                if bounded(socket, has_ended(&bus, &path)).await? {
+                    pending.remove(&path);
+                }
+            }
             continue;
+        };
+        let body = signal.ok_or(io::ErrorKind::UnexpectedEof)?.map_err(io::Error::other)?.body();
+        let (_, path, unit, result): (u32, ObjectPath<'_>, &str, &str) =
+            body.deserialize().map_err(io::Error::other)?;
+        if pending.remove(path.as_str()) && !matches!(result, "done" | "skipped") {
+            failure.get_or_insert_with(|| describe_failure(unit, result));
         }
-        for job in &waits.jobs {
-            let question =
-                bus.call((SYSTEMD, job.as_str()), PROPERTIES, "Get", &["org.freedesktop.systemd1.Job", "State"]);
-            waits.questions.insert(question, job.clone());
-        }
-        bus.send().await?;
     }
-    Ok(waits.wrong)
+    Ok(failure)
 }
 
-/// What is still to be heard.
-#[derive(Default)]
-struct Waits {
-    /// Calls that have not been answered with a job.
-    calls: BTreeSet<u32>,
-    /// Jobs that have not ended.
-    jobs: BTreeSet<String>,
-    /// Who was asked for which of them.
-    questions: BTreeMap<u32, String>,
-    /// What went wrong first.
-    wrong: Option<String>,
-}
-
-impl Waits {
-    fn hear(&mut self, message: &Message) -> io::Result<()> {
-        let unreadable = || wrong("sends what cannot be read");
-        let mut body = Reader::new(&message.body);
-        match message.kind {
-            ANSWERED if self.calls.remove(&message.answers) => {
-                self.jobs.insert(body.text().ok_or_else(unreadable)?);
-            }
-            REFUSED if self.calls.contains(&message.answers) => {
-                return Err(io::Error::other(format!("systemd refuses: {}", message.name)));
-            }
-            ANSWERED | REFUSED => {
-                let job = self.questions.remove(&message.answers);
-                if let Some(job) = job.filter(|_| message.name == GONE) {
-                    self.jobs.remove(&job);
-                }
-            }
-            SIGNAL if message.name == "JobRemoved" => {
-                let mut read = || Some((body.number()?, body.text()?, body.text()?, body.text()?));
-                let (_, job, unit, result) = read().ok_or_else(unreadable)?;
-                if self.jobs.remove(&job) && !matches!(result.as_str(), "done" | "skipped") {
-                    self.wrong.get_or_insert_with(|| said(&unit, &result));
-                }
-            }
-            _ => {}
-        }
-        Ok(())
+/// Returns the stream of `JobRemoved` signals and the object paths of the new jobs.
+async fn queue(bus: &Connection, job: Job, units: &[&str]) -> zbus::Result<(MessageStream, BTreeSet<String>)> {
+    // Subscribe first, or the end of a short job is missed.
+    let signals = MessageStream::for_match_rule(JOB_REMOVED, bus, NonZeroUsize::new(QUEUED_SIGNALS)).await?;
+    bus.call_method(Some(SYSTEMD), MANAGER, Some(MANAGER_INTERFACE), "Subscribe", &()).await?;
+    let (method, mode) = job.method();
+    let mut paths = BTreeSet::new();
+    for unit in units {
+        let response = bus.call_method(Some(SYSTEMD), MANAGER, Some(MANAGER_INTERFACE), method, &(*unit, mode)).await?;
+        paths.insert(response.body().deserialize::<OwnedObjectPath>()?.to_string());
     }
+    Ok((signals, paths))
 }
 
-fn said(unit: &str, result: &str) -> String {
+/// Returns true if systemd confirms that the job no longer exists.
+async fn has_ended(bus: &Connection, path: &str) -> bool {
+    let property = ("org.freedesktop.systemd1.Job", "State");
+    let response = bus.call_method(Some(SYSTEMD), path, Some(PROPERTIES), "Get", &property).await;
+    matches!(response, Err(zbus::Error::FDO(error)) if matches!(*error, fdo::Error::UnknownObject(_)))
+}
+
+fn describe_failure(unit: &str, result: &str) -> String {
     match result {
         "canceled" => format!("Job for {unit} canceled."),
         "timeout" => format!("Job for {unit} timed out."),
@@ -142,73 +122,78 @@ fn said(unit: &str, result: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::played::{Says, bus};
-    use super::super::values::Writer;
+    use super::super::mock::{self, Action};
     use super::*;
+    use zbus::Message;
 
-    const PATH: &str = "/org/freedesktop/systemd1/job/7";
+    const UNKNOWN_OBJECT: &str = "org.freedesktop.DBus.Error.UnknownObject";
 
-    fn job() -> Says {
-        let mut body = Writer::default();
-        body.text(PATH);
-        Says::Answer(body.0)
+    fn path(id: u32) -> OwnedObjectPath {
+        OwnedObjectPath::try_from(format!("{MANAGER}/job/{id}")).unwrap()
     }
 
-    fn removed(number: u32, unit: &str, result: &str) -> Says {
-        let mut body = Writer::default();
-        body.number(number);
-        body.text(&format!("/org/freedesktop/systemd1/job/{number}"));
-        body.text(unit);
-        body.text(result);
-        Says::Signal("JobRemoved", body.0)
+    fn queued(call: &Message) -> Action {
+        Action::Send(Message::method_return(&call.header()).build(&path(7)).unwrap())
+    }
+
+    fn removed(id: u32, result: &str) -> Action {
+        let signal = Message::signal(MANAGER, MANAGER_INTERFACE, "JobRemoved");
+        Action::Send(signal.build(&(id, path(id), "web.service", result)).unwrap())
+    }
+
+    fn method(call: &Message) -> String {
+        call.header().member().unwrap().to_string()
     }
 
     #[tokio::test]
-    async fn a_start_has_ended_when_its_own_job_has() {
+    async fn a_start_ends_with_its_own_job() {
         for (result, wanted) in [("done", None), ("canceled", Some("Job for web.service canceled.".to_owned()))] {
-            let folder = tempfile::tempdir().unwrap();
-            let socket = bus(folder.path(), move |method, texts| match method {
+            let directory = tempfile::tempdir().unwrap();
+            let socket = mock::bus(directory.path(), move |call| match method(call).as_str() {
                 "StartUnit" => {
-                    assert_eq!(texts, ["web.service", "replace"]);
-                    vec![removed(6, "web.service", "failed"), job(), removed(7, "web.service", result)]
+                    assert_eq!(call.body().deserialize::<(&str, &str)>().unwrap(), ("web.service", "replace"));
+                    vec![removed(6, "failed"), queued(call), removed(7, result)]
                 }
-                _ => vec![Says::Answer(Vec::new())],
+                _ => vec![mock::ok(call)],
             });
             assert_eq!(run(&socket, Job::Start, &["web.service"]).await.unwrap(), wanted);
         }
     }
 
-    /// Harm: the start of a service that runs for long is over, and nobody learns of it before its time is.
+    /// Harm: a job has ended, its signal is lost, and the operation times out.
     #[tokio::test]
-    async fn a_job_whose_end_was_not_told_has_ended() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut asked = 0;
-        let socket = bus(folder.path(), move |method, _| match method {
-            "StopUnit" => vec![job()],
+    async fn the_end_of_a_job_is_found_without_its_signal() {
+        let directory = tempfile::tempdir().unwrap();
+        let (polled, mut polls) = tokio::sync::mpsc::unbounded_channel();
+        // The job is running; systemd is away; the job has ended.
+        let mut errors = [None, Some("org.freedesktop.DBus.Error.NoReply"), Some(UNKNOWN_OBJECT)].into_iter();
+        let socket = mock::bus(directory.path(), move |call| match method(call).as_str() {
+            "StopUnit" => vec![queued(call)],
             "Get" => {
-                asked += 1;
-                // It still runs; systemd is not there; it has ended.
-                let says = ["", "org.freedesktop.DBus.Error.NoReply", GONE].get(asked - 1).copied().unwrap_or_default();
-                vec![if says.is_empty() { Says::Answer(Vec::new()) } else { Says::Refuse(says) }]
+                polled.send(()).unwrap();
+                vec![errors.next().unwrap().map_or_else(|| mock::ok(call), |name| mock::error(call, name))]
             }
-            _ => vec![Says::Answer(Vec::new())],
+            _ => vec![mock::ok(call)],
         });
-        let done = follow(&socket, Job::StopNow, &["web.service"], Duration::from_millis(10)).await;
+        let done = run_polling(&socket, Job::StopNow, &["web.service"], Duration::from_millis(10)).await;
         assert_eq!(done.unwrap(), None);
+        assert_eq!(std::iter::from_fn(|| polls.try_recv().ok()).count(), 3);
     }
 
     #[tokio::test]
-    async fn what_is_refused_or_lost_is_left_to_systemctl() {
-        let folder = tempfile::tempdir().unwrap();
-        for says in [vec![Says::Refuse("org.freedesktop.systemd1.UnitMasked")], vec![job(), Says::Leave]] {
-            let mut says = Some(says);
-            let socket = bus(folder.path(), move |method, _| match method {
-                "StartUnit" => says.take().unwrap_or_default(),
-                _ => vec![Says::Answer(Vec::new())],
+    async fn a_refused_job_and_a_lost_bus_are_errors() {
+        let responders: [fn(&Message) -> Vec<Action>; 2] = [
+            |call| vec![mock::error(call, "org.freedesktop.systemd1.UnitMasked")],
+            |call| vec![queued(call), Action::Disconnect],
+        ];
+        for respond in responders {
+            let directory = tempfile::tempdir().unwrap();
+            let socket = mock::bus(directory.path(), move |call| match method(call).as_str() {
+                "StartUnit" => respond(call),
+                _ => vec![mock::ok(call)],
             });
             assert!(run(&socket, Job::Start, &["web.service"]).await.is_err());
-            std::fs::remove_file(socket).unwrap();
+            assert!(run(&directory.path().join("none"), Job::Start, &["web.service"]).await.is_err());
         }
-        assert!(run(&folder.path().join("none"), Job::Start, &["web.service"]).await.is_err());
     }
 }

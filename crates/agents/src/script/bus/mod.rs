@@ -1,302 +1,176 @@
-//! Systemd over the system bus: a question costs a tenth of a millisecond, and with `systemctl` a process.
-//!
-//! As much of the D-Bus protocol as that needs: <https://dbus.freedesktop.org/doc/dbus-specification.html>.
+//! systemd over the system bus. A query on the bus costs a fraction of a millisecond; with `systemctl` it costs a process.
 
 mod jobs;
 #[cfg(test)]
-mod played;
-mod values;
+mod mock;
 
 pub(super) use jobs::{Job, run};
 
+use super::state::{self, Unit};
+use std::collections::{BTreeMap, HashMap};
 use std::io;
-use std::path::Path;
-use std::time::Duration;
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
+use std::path::{Path, PathBuf};
+use std::sync::PoisonError;
+use std::time::{Duration, Instant};
 use tokio::net::UnixStream;
-use tokio::time::timeout;
-use values::{Reader, Writer};
+use tokio::sync::{Mutex, Semaphore};
+use zbus::{Connection, Message, Variant, connection};
 
-/// Longest answer that is read; systemd's of one unit has 20 kB.
-const ANSWER: usize = 4 << 20;
-/// Messages that may come before the answer: signals to everybody.
-const OTHERS: usize = 64;
-/// Questions whose answers are waited for together: the bus refuses a caller with 128.
-const AT_ONCE: usize = 32;
-/// How deep values may lie in each other.
-const DEPTH: usize = 16;
-
-/// The first call, with which one is let in; the others follow.
-const HELLO: u32 = 1;
-
-const CALL: u8 = 1;
-const ANSWERED: u8 = 2;
-const REFUSED: u8 = 3;
-const SIGNAL: u8 = 4;
-
-/// Kinds of header fields.
-const PATH: u8 = 1;
-const INTERFACE: u8 = 2;
-const MEMBER: u8 = 3;
-const ERROR: u8 = 4;
-const ANSWERS: u8 = 5;
-const DESTINATION: u8 = 6;
-const SIGNATURE: u8 = 8;
-
-/// Who answers: the bus itself, or systemd.
-const DRIVER: (&str, &str) = ("org.freedesktop.DBus", "/org/freedesktop/DBus");
 const SYSTEMD: &str = "org.freedesktop.systemd1";
+const MANAGER: &str = "/org/freedesktop/systemd1";
+const MANAGER_INTERFACE: &str = "org.freedesktop.systemd1.Manager";
 const PROPERTIES: &str = "org.freedesktop.DBus.Properties";
 
-/// Where systemd has the object that stands for itself.
-pub(super) const MANAGER: &str = "/org/freedesktop/systemd1";
+/// Time that the bus has for each response.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Time for which a bus is not used after a timeout. A stop needs many queries, and would wait for each of them.
+const SUSPENSION: Duration = Duration::from_secs(30);
 
-/// All properties of each object in the form of `systemctl show`; nothing for one that systemd does not have. Waits for
-/// `patience` at each step.
+/// Limits the queries in flight: the bus refuses a connection that waits for 128 responses.
+static QUERIES: Semaphore = Semaphore::const_new(32);
+/// The connection that all queries share, by socket.
+static CONNECTIONS: Mutex<BTreeMap<PathBuf, Connection>> = Mutex::const_new(BTreeMap::new());
+/// The time of the last timeout, by socket.
+static TIMED_OUT: std::sync::Mutex<BTreeMap<PathBuf, Instant>> = std::sync::Mutex::new(BTreeMap::new());
+
+/// Returns the state of a unit. systemd also responds for a unit that does not exist.
 ///
 /// # Errors
-/// There is no such bus, or it does not answer as it should.
-pub(super) async fn show(socket: &Path, objects: &[String], patience: Duration) -> io::Result<Vec<String>> {
-    let mut bus = Bus::open(socket).await?;
-    let mut all = Vec::new();
-    // Many at once: on a busy machine each turn of a conversation waits for three processes.
-    for objects in objects.chunks(AT_ONCE) {
-        let calls: Vec<u32> =
-            objects.iter().map(|object| bus.call((SYSTEMD, object.as_str()), PROPERTIES, "GetAll", &[""])).collect();
-        timeout(patience, bus.send()).await??;
-        for call in calls {
-            let body = timeout(patience, bus.answer(call)).await??;
-            all.push(body.map_or_else(|| Ok(String::new()), |body| properties(&body))?);
-        }
-    }
-    Ok(all)
+/// There is no bus, or it gives no usable response.
+pub(super) async fn show(socket: &Path, unit: &str) -> io::Result<Unit> {
+    let response = query(socket, &object_path(unit), "").await?;
+    let body = response.body();
+    let properties: HashMap<&str, Variant<'_>> = body.deserialize().map_err(io::Error::other)?;
+    let wanted = state::PROPERTIES.iter().filter_map(|name| Some((*name, words(properties.get(name)?))));
+    Unit::from_properties(wanted)
 }
 
-/// Where systemd has the object of a unit: letters and digits as they are, all else by its number.
-pub(super) fn place(unit: &str) -> String {
-    let escaped = unit.bytes().enumerate().map(|(at, letter)| match letter {
-        b'0'..=b'9' if at > 0 => char::from(letter).to_string(),
-        b'a'..=b'z' | b'A'..=b'Z' => char::from(letter).to_string(),
-        _ => format!("_{letter:02x}"),
+/// Returns what `systemctl is-system-running` prints. Fails like [`show`].
+pub(super) async fn system_state(socket: &Path) -> io::Result<String> {
+    let body = query(socket, MANAGER, MANAGER_INTERFACE).await?.body();
+    let properties: HashMap<&str, Variant<'_>> = body.deserialize().map_err(io::Error::other)?;
+    let state = properties.get("SystemState").ok_or_else(|| io::Error::other("systemd reports no SystemState"))?;
+    Ok(words(state).concat())
+}
+
+/// Requests the properties of an object; an empty `interface` means all of them.
+async fn query(socket: &Path, object: &str, interface: &str) -> io::Result<Message> {
+    let _permit = QUERIES.acquire().await;
+    let connection = {
+        let mut connections = CONNECTIONS.lock().await;
+        match connections.get(socket).filter(|connection| !connection.is_closed()) {
+            Some(connection) => connection.clone(),
+            None => {
+                connections.remove(socket);
+                let connection = connect(socket).await?;
+                connections.insert(socket.to_owned(), connection.clone());
+                connection
+            }
+        }
+    };
+    let call = connection.call_method(Some(SYSTEMD), object, Some(PROPERTIES), "GetAll", &interface);
+    bounded(socket, call).await?.map_err(io::Error::other)
+}
+
+async fn connect(socket: &Path) -> io::Result<Connection> {
+    let connect = async {
+        let stream = UnixStream::connect(socket).await?.into_std()?;
+        connection::Builder::unix_stream(stream).build().await.map_err(io::Error::other)
+    };
+    bounded(socket, connect).await?
+}
+
+/// Waits for one exchange with the bus, unless the bus is suspended. A timeout suspends it.
+async fn bounded<T>(socket: &Path, exchange: impl Future<Output = T>) -> io::Result<T> {
+    let timed_out = || TIMED_OUT.lock().unwrap_or_else(PoisonError::into_inner);
+    let is_suspended = timed_out().get(socket).is_some_and(|at| at.elapsed() < SUSPENSION);
+    if !is_suspended {
+        if let Ok(response) = tokio::time::timeout(TIMEOUT, exchange).await {
+            return Ok(response);
+        }
+        let previous = timed_out().insert(socket.to_owned(), Instant::now());
+        if previous.is_none_or(|at| at.elapsed() >= SUSPENSION) {
+            tracing::warn!("systemd did not respond on the system bus within {} s; using systemctl", TIMEOUT.as_secs());
+        }
+    }
+    Err(io::Error::new(io::ErrorKind::TimedOut, "the system bus is not responding"))
+}
+
+/// Returns the object path of a unit. Every byte but letters and digits is written in hexadecimal, as is a leading digit.
+fn object_path(unit: &str) -> String {
+    let escaped = unit.bytes().enumerate().map(|(at, byte)| match byte {
+        b'0'..=b'9' if at > 0 => char::from(byte).to_string(),
+        b'a'..=b'z' | b'A'..=b'Z' => char::from(byte).to_string(),
+        _ => format!("_{byte:02x}"),
     });
     format!("{MANAGER}/unit/{}", escaped.collect::<String>())
 }
 
-fn wrong(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("the system bus {what}"))
-}
-
-/// A connection.
-struct Bus {
-    stream: BufReader<UnixStream>,
-    /// What the next `send` sends.
-    unsent: Vec<u8>,
-    calls: u32,
-    is_in: bool,
-}
-
-impl Bus {
-    async fn open(socket: &Path) -> io::Result<Bus> {
-        let user: String = nix::unistd::geteuid().to_string().bytes().map(|digit| format!("{digit:02x}")).collect();
-        let stream = BufReader::new(UnixStream::connect(socket).await?);
-        let unsent = format!("\0AUTH EXTERNAL {user}\r\nBEGIN\r\n").into_bytes();
-        let mut bus = Bus { stream, unsent, calls: 0, is_in: false };
-        bus.call(DRIVER, DRIVER.0, "Hello", &[]);
-        Ok(bus)
+/// Flattens a value into its strings and numbers.
+fn words(value: &Variant<'_>) -> Vec<String> {
+    match value {
+        Variant::Str(text) => vec![text.to_string()],
+        Variant::I32(number) => vec![number.to_string()],
+        Variant::U32(number) => vec![number.to_string()],
+        Variant::U64(number) => vec![number.to_string()],
+        Variant::Array(items) => items.inner().iter().flat_map(words).collect(),
+        Variant::Structure(fields) => fields.fields().iter().flat_map(words).collect(),
+        _ => Vec::new(),
     }
-
-    /// Calls a method with texts. Its answer will name the number.
-    fn call(&mut self, (to, path): (&str, &str), interface: &str, member: &str, texts: &[&str]) -> u32 {
-        self.calls += 1;
-        let mut body = Writer::default();
-        texts.iter().for_each(|text| body.text(text));
-        let mut fields = Writer::default();
-        for (kind, of, value) in
-            [(PATH, "o", path), (INTERFACE, "s", interface), (MEMBER, "s", member), (DESTINATION, "s", to)]
-        {
-            fields.field(kind, of);
-            fields.text(value);
-        }
-        fields.field(SIGNATURE, "g");
-        fields.signature(&"s".repeat(texts.len()));
-        self.unsent.extend(message(CALL, self.calls, fields, &body.0));
-        self.calls
-    }
-
-    async fn send(&mut self) -> io::Result<()> {
-        self.stream.get_mut().write_all(&std::mem::take(&mut self.unsent)).await
-    }
-
-    /// Waits until the bus says something, or is gone.
-    async fn listen(&mut self) -> io::Result<()> {
-        self.stream.fill_buf().await.map(drop)
-    }
-
-    /// The next message.
-    async fn message(&mut self) -> io::Result<Message> {
-        if !self.is_in {
-            let mut line = String::new();
-            self.stream.read_line(&mut line).await?;
-            if !line.starts_with("OK ") {
-                return Err(wrong("does not let us in"));
-            }
-            self.is_in = true;
-        }
-        let message = Message::read(&mut self.stream).await?;
-        let is_unwelcome = message.kind == REFUSED && message.answers == HELLO;
-        if is_unwelcome { Err(wrong("does not greet us")) } else { Ok(message) }
-    }
-
-    /// The body of the answer to a call; none: it was refused. Answers of one service come in the order of the calls.
-    async fn answer(&mut self, call: u32) -> io::Result<Option<Vec<u8>>> {
-        for _ in 0..OTHERS {
-            let message = self.message().await?;
-            match message.kind {
-                ANSWERED if message.answers == call => return Ok(Some(message.body)),
-                REFUSED if message.answers == call => return Ok(None),
-                _ => {}
-            }
-        }
-        Err(wrong("speaks of other things"))
-    }
-}
-
-/// What a message is made of. Its fields begin at a multiple of 8, where their own count began, too.
-fn message(kind: u8, number: u32, fields: Writer, body: &[u8]) -> Vec<u8> {
-    let mut message = Writer(vec![b'l', kind, 0, 1]);
-    message.number(body.len() as u32);
-    message.number(number);
-    message.number(fields.0.len() as u32);
-    message.0.extend(fields.0);
-    message.pad(8);
-    message.0.extend(body);
-    message.0
-}
-
-/// What somebody said on the bus.
-struct Message {
-    kind: u8,
-    /// The call that it answers.
-    answers: u32,
-    /// That of a signal or of an error.
-    name: String,
-    body: Vec<u8>,
-}
-
-impl Message {
-    async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Message> {
-        let mut head = [0; 16];
-        stream.read_exact(&mut head).await?;
-        let [order, kind, ..] = head;
-        let number = |at: usize| head.get(at..at + 4).and_then(|it| it.try_into().ok()).map_or(0, u32::from_le_bytes);
-        let (body, fields) = (number(4) as usize, number(12) as usize);
-        if order != b'l' || body > ANSWER || fields > ANSWER {
-            return Err(wrong("speaks another language"));
-        }
-        let mut rest = vec![0; fields.next_multiple_of(8) + body];
-        stream.read_exact(&mut rest).await?;
-        let mut message =
-            Message { kind, answers: 0, name: String::new(), body: rest.split_off(fields.next_multiple_of(8)) };
-        rest.truncate(fields);
-        let mut reader = Reader::new(&rest);
-        while reader.at < rest.len() {
-            let mut field = || {
-                reader.pad(8)?;
-                let kind = reader.byte()?;
-                let of = reader.signature()?;
-                Some((kind, reader.value(&mut of.as_bytes(), DEPTH)?))
-            };
-            match field().ok_or_else(|| wrong("sends what cannot be read"))? {
-                (ANSWERS, value) => message.answers = value.parse().unwrap_or_default(),
-                (MEMBER | ERROR, value) => message.name = value,
-                _ => {}
-            }
-        }
-        Ok(message)
-    }
-}
-
-/// `NAME=VALUE`, a line each.
-fn properties(body: &[u8]) -> io::Result<String> {
-    let mut reader = Reader::new(body);
-    let mut read = || {
-        let mut lines = Vec::new();
-        let end = reader.number()? as usize;
-        reader.pad(8)?;
-        let end = reader.at.checked_add(end)?;
-        while reader.at < end {
-            reader.pad(8)?;
-            let name = reader.text()?;
-            let of = reader.signature()?;
-            let value = reader.value(&mut of.as_bytes(), DEPTH)?;
-            lines.push(format!("{name}={}", value.replace('\n', " ")));
-        }
-        Some(lines.join("\n"))
-    };
-    read().ok_or_else(|| wrong("sends what cannot be read"))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::played::{Says, bus};
+    use super::mock::{self, Action};
     use super::*;
+    use zbus::ObjectPath;
 
-    /// Properties as systemd sends them: `Id`, a list of units, and a job, which is a number and a path.
-    fn sent() -> Vec<u8> {
-        let mut all = Writer::default();
-        for (name, of) in [("Id", "s"), ("ConsistsOf", "as"), ("Job", "(uo)"), ("Empty", "a(sasbt)")] {
-            all.pad(8);
-            all.text(name);
-            all.signature(of);
-            match name {
-                "Id" => all.text("db.service"),
-                "ConsistsOf" => {
-                    // Two texts of four letters, each with its length and its end, and what the second one is moved by.
-                    all.number(21);
-                    all.text("a@x1");
-                    all.text("a@x2");
-                }
-                "Job" => {
-                    all.pad(8);
-                    all.number(4711);
-                    all.text("/job");
-                }
-                _ => {
-                    all.number(0);
-                    all.pad(8);
-                }
-            }
-        }
-        let mut body = Writer::default();
-        body.number(all.0.len() as u32);
-        body.pad(8);
-        body.0.extend(all.0);
-        body.0
+    fn properties(call: &Message) -> Vec<Action> {
+        let job = (4711_u32, ObjectPath::try_from("/job").unwrap());
+        let all = HashMap::from([
+            ("Id", Variant::from("db.service")),
+            ("ActiveState", Variant::from("active")),
+            ("ConsistsOf", Variant::from(vec!["db@a.service", "db@b.service"])),
+            ("Wants", Variant::from(vec!["db@b.service"])),
+            ("Job", Variant::from(job)),
+            ("CanStart", Variant::from(true)),
+        ]);
+        vec![Action::Send(Message::method_return(&call.header()).build(&all).unwrap())]
     }
 
     #[tokio::test]
-    async fn properties_come_in_the_form_of_systemctl() {
-        let folder = tempfile::tempdir().unwrap();
-        // It says something to everybody, too.
-        let socket = bus(folder.path(), |_, _| vec![Says::Signal("UnitNew", sent()), Says::Answer(sent())]);
-        let units = vec![place("db.service"); AT_ONCE * 2 + 1];
-        let said = show(&socket, &units, Duration::from_secs(10)).await.unwrap();
-        let one = "Id=db.service\nConsistsOf=a@x1 a@x2\nJob=4711 /job\nEmpty=";
-        assert_eq!(said, vec![one; AT_ONCE * 2 + 1]);
-        assert_eq!(place("db@1-x.service"), "/org/freedesktop/systemd1/unit/db_401_2dx_2eservice");
+    async fn queries_share_a_connection_and_reconnect_after_the_bus_restarts() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut calls = 0;
+        let socket = mock::bus(directory.path(), move |call| {
+            calls += 1;
+            assert_eq!(call.header().path().unwrap().as_str(), "/org/freedesktop/systemd1/unit/db_401_2dx_2eservice");
+            if calls < 3 { properties(call) } else { vec![Action::Disconnect] }
+        });
+        // The mock accepts one connection.
+        for _ in 0..2 {
+            let unit = show(&socket, "db@1-x.service").await.unwrap();
+            assert!(unit.is_active() && unit.has_job);
+            assert_eq!((unit.name.as_str(), unit.parts()), ("db.service", vec!["db@b.service"]));
+        }
+        assert!(show(&socket, "db@1-x.service").await.is_err());
+        std::fs::remove_file(&socket).unwrap();
+        mock::bus(directory.path(), properties);
+        assert!(show(&socket, "db.service").await.is_ok());
     }
 
-    #[test]
-    fn half_an_answer_is_none() {
-        let whole = sent();
-        for end in 0..whole.len() {
-            assert!(properties(&whole[..end]).is_err(), "{end}");
-        }
-        for at in 0..whole.len() {
-            let mut other = whole.clone();
-            other[at] = 0xff;
-            // Whatever it says: it ends.
-            let _ = properties(&other);
+    /// Harm: a unit that systemd said nothing about counts as stopped, and starts on a second node.
+    #[tokio::test]
+    async fn a_refusal_an_empty_response_and_silence_are_errors() {
+        let empty = |call: &Message| {
+            let none: HashMap<&str, Variant<'_>> = HashMap::new();
+            vec![Action::Send(Message::method_return(&call.header()).build(&none).unwrap())]
+        };
+        let refusal = |call: &Message| vec![mock::error(call, "org.freedesktop.DBus.Error.NoReply")];
+        let responders: [fn(&Message) -> Vec<Action>; 3] = [empty, refusal, |_| Vec::new()];
+        for respond in responders {
+            let directory = tempfile::tempdir().unwrap();
+            assert!(show(&mock::bus(directory.path(), respond), "db.service").await.is_err());
         }
     }
 }

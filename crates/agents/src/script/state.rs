@@ -1,0 +1,227 @@
+//! The state of a systemd unit, as its properties describe it.
+
+use crate::process::census::{self, Stat};
+use crate::process::group::Group;
+use nix::time::{ClockId, clock_gettime};
+use std::io;
+use std::time::Duration;
+
+/// The properties that [`Unit`] is made of.
+pub(super) const PROPERTIES: [&str; 21] = [
+    "Id",
+    "LoadState",
+    "ActiveState",
+    "SubState",
+    "Result",
+    "Job",
+    "ControlGroup",
+    "Slice",
+    "ExecMainCode",
+    "ExecMainStatus",
+    "StateChangeTimestampMonotonic",
+    "ActiveEnterTimestampMonotonic",
+    "TriggeredBy",
+    "After",
+    "Wants",
+    "Requires",
+    "BindsTo",
+    "ConsistsOf",
+    "BoundBy",
+    "RequiredBy",
+    "PropagatesStopTo",
+];
+
+/// The state of one unit.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Unit {
+    /// The unit's own name, also if it was queried by an alias.
+    pub name: String,
+    /// `loaded`, `not-found`, `masked` ...
+    pub load: String,
+    /// `active`, `activating`, `failed` ...
+    pub state: String,
+    /// `running`, `exited`, `auto-restart` ...
+    sub_state: String,
+    /// `success`, `exit-code` ...
+    result: String,
+    /// How the main process ended: `si_code` and `si_status` of waitid(2).
+    main_exit: (String, String),
+    /// Whether a start, stop, restart or reload is queued or in progress.
+    pub has_job: bool,
+    /// Whether the unit has been active since systemd loaded it.
+    pub has_run: bool,
+    /// The time of the last state change on the clock of [`monotonic_now`].
+    pub changed_at: Duration,
+    /// The control group, from the top of the hierarchy; empty if none is in use.
+    group: String,
+    slice: String,
+    /// Sockets, timers and paths that start the unit.
+    pub triggers: Vec<String>,
+    /// Units that systemd stops only after this one.
+    pub after: Vec<String>,
+    /// Units that systemd stops together with this one.
+    pub stops: Vec<String>,
+    starts: Vec<String>,
+    consists_of: Vec<String>,
+}
+
+impl Unit {
+    /// Builds a unit from the words of each property.
+    ///
+    /// # Errors
+    /// The name or the state is missing.
+    pub(super) fn from_properties<'a>(properties: impl Iterator<Item = (&'a str, Vec<String>)>) -> io::Result<Unit> {
+        let mut unit = Unit::default();
+        for (name, words) in properties {
+            let first = words.first().cloned().unwrap_or_default();
+            let number = first.parse::<u64>().unwrap_or_default();
+            match name {
+                "Id" => unit.name = first,
+                "LoadState" => unit.load = first,
+                "ActiveState" => unit.state = first,
+                "SubState" => unit.sub_state = first,
+                "Result" => unit.result = first,
+                "Job" => unit.has_job = number != 0,
+                "ControlGroup" => unit.group = first,
+                "Slice" => unit.slice = first,
+                "ExecMainCode" => unit.main_exit.0 = first,
+                "ExecMainStatus" => unit.main_exit.1 = first,
+                "StateChangeTimestampMonotonic" => unit.changed_at = Duration::from_micros(number),
+                "ActiveEnterTimestampMonotonic" => unit.has_run = number != 0,
+                "TriggeredBy" => unit.triggers = words,
+                "After" => unit.after = words,
+                "Wants" | "Requires" | "BindsTo" => unit.starts.extend(words),
+                "ConsistsOf" => {
+                    unit.stops.extend(words.clone());
+                    unit.consists_of = words;
+                }
+                "BoundBy" | "RequiredBy" | "PropagatesStopTo" => unit.stops.extend(words),
+                _ => {}
+            }
+        }
+        if unit.name.is_empty() || unit.state.is_empty() {
+            return Err(io::Error::other("the response lacks the state of a unit"));
+        }
+        Ok(unit)
+    }
+
+    /// Parses what `systemctl show` prints for one unit. Fails like [`Unit::from_properties`].
+    pub(super) fn parse(text: &str) -> io::Result<Unit> {
+        // In a list, systemctl quotes a name that contains a backslash.
+        let unquote = |word: &str| match word.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+            Some(quoted) => quoted.replace("\\\\", "\\"),
+            None => word.to_owned(),
+        };
+        let lines = text.lines().filter_map(|line| line.split_once('='));
+        Unit::from_properties(lines.map(|(name, value)| (name, value.split_whitespace().map(unquote).collect())))
+    }
+
+    /// Returns the units that this one starts and that declare `PartOf=` it, as `postgresql@15-main` of `postgresql`.
+    ///
+    /// `PartOf=` alone only propagates stops and restarts, so such a unit says nothing about the health of this one.
+    pub(super) fn parts(&self) -> Vec<&str> {
+        self.consists_of.iter().filter(|name| self.starts.contains(name)).map(String::as_str).collect()
+    }
+
+    /// Returns true if the unit has started and has not begun to stop.
+    pub(super) fn is_up(&self) -> bool {
+        matches!(self.state.as_str(), "active" | "reloading" | "refreshing")
+    }
+
+    /// Returns true if the unit is up or starting.
+    pub(super) fn is_active(&self) -> bool {
+        self.is_up() || self.state == "activating"
+    }
+
+    /// Returns true if the unit is inactive or failed. It may have a queued job.
+    pub(super) fn is_down(&self) -> bool {
+        matches!(self.state.as_str(), "inactive" | "failed")
+    }
+
+    /// Returns true if the unit has a job, or is neither up nor down. That includes states that we do not know.
+    pub(super) fn is_changing(&self) -> bool {
+        self.has_job || !(self.is_up() || self.is_down())
+    }
+
+    /// Returns true for a service that is not down, unless it is only active because of `RemainAfterExit=`.
+    pub(super) fn is_running_service(&self) -> bool {
+        self.name.ends_with(".service") && !self.is_down() && self.sub_state != "exited"
+    }
+
+    /// Returns true if the service has died and its own `Restart=` will start it again.
+    pub(super) fn awaits_auto_restart(&self) -> bool {
+        self.sub_state.starts_with("auto-restart")
+    }
+
+    /// Returns true if the unit is not up because of a job that somebody requested, such as `systemctl restart`, and has been in
+    /// its present state for less than `limit`.
+    pub(super) fn is_restarting(&self, limit: Duration) -> bool {
+        let is_in_time = monotonic_now().saturating_sub(self.changed_at) < limit;
+        self.has_job && !self.is_up() && !self.awaits_auto_restart() && is_in_time
+    }
+
+    /// Returns the processes in the unit's control group.
+    pub(super) fn processes(&self) -> io::Result<Vec<Stat>> {
+        if self.group.is_empty() { Ok(Vec::new()) } else { Group::members_at(&self.group) }
+    }
+
+    /// Returns the processes of a unit that has stopped. With `KillMode=process`, which every init script gets, systemd ends only
+    /// the main process, and its children continue to write.
+    pub(super) fn leftovers(&self) -> io::Result<Vec<Stat>> {
+        let group = if self.group.is_empty() { group_in(&self.slice, &self.name) } else { Some(self.group.clone()) };
+        match group.filter(|_| self.is_down() && !self.has_job) {
+            Some(group) => Group::members_at(&group).map(census::without_spared),
+            None => Ok(Vec::new()),
+        }
+    }
+
+    /// Describes how the unit ended, as the rest of a sentence that begins with its name.
+    pub(super) fn fate(&self) -> String {
+        let (code, status) = &self.main_exit;
+        match code.as_str() {
+            "1" => format!("failed: its main process exited with {status}"),
+            "2" | "3" => format!("failed: its main process was ended by signal {status}"),
+            _ if self.state == "failed" => format!("failed ({})", self.result),
+            _ => format!("is {} ({})", self.state, self.sub_state),
+        }
+    }
+}
+
+/// Returns the time on `CLOCK_MONOTONIC`, which systemd uses for its timestamps.
+pub(super) fn monotonic_now() -> Duration {
+    clock_gettime(ClockId::CLOCK_MONOTONIC).map(Duration::from).unwrap_or_default()
+}
+
+/// Returns the control group of a unit from its slice: `a-b.slice` is inside `a.slice`.
+fn group_in(slice: &str, unit: &str) -> Option<String> {
+    let whole = slice.strip_suffix(".slice").filter(|name| !name.is_empty())?;
+    let ends = whole.match_indices('-').map(|(at, _)| at).chain([whole.len()]).filter(|_| whole != "-");
+    let above: String = ends.map(|end| format!("/{}.slice", &whole[..end])).collect();
+    Some(format!("{above}/{unit}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stopped_unit_has_its_control_group_in_its_slice() {
+        assert_eq!(group_in("system.slice", "db.service").as_deref(), Some("/system.slice/db.service"));
+        let instance = group_in("system-postgresql.slice", "postgresql@15-main.service");
+        assert_eq!(instance.as_deref(), Some("/system.slice/system-postgresql.slice/postgresql@15-main.service"));
+        assert_eq!(group_in("-.slice", "db.service").as_deref(), Some("/db.service"));
+        assert_eq!(group_in("", "db.service"), None, "systemd does not know it");
+    }
+
+    #[test]
+    fn a_unit_with_a_job_or_an_unknown_state_has_not_stopped() {
+        let unit = |text: &str| Unit::parse(&format!("Id=db.service\n{text}")).expect("a unit");
+        for text in ["ActiveState=active\nJob=4711", "ActiveState=deactivating", "ActiveState=maintenance"] {
+            assert!(unit(text).is_changing(), "{text}");
+        }
+        let stopped = unit("ActiveState=inactive\nJob=\nConsistsOf=db@a.service\nRequiredBy=\"my\\\\x2dapp.service\"");
+        assert!(!stopped.is_changing() && stopped.is_down());
+        assert_eq!(stopped.stops, ["db@a.service", "my\\x2dapp.service"]);
+        assert!(Unit::parse("Failed to connect to bus").is_err() && Unit::parse("Id=db.service").is_err());
+    }
+}

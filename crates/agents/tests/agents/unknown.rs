@@ -1,0 +1,106 @@
+//! Queries without an answer. None of them may end in "stopped" or in "not installed", which counts as stopped after a probe.
+
+use crate::support::*;
+use crate::units::{unit, with_process, with_units};
+use hearth_types::{OpAction, OpOutcome, OpRequest};
+use std::fs;
+use std::time::Duration;
+
+/// An init script that leaves everything to systemd, as those of Debian do.
+pub const REDIRECT: &str = r#"case $1 in
+status) echo asked >>"$SITE/status"; systemctl show - db.service | grep -q ActiveState=active && echo running || exit 3 ;;
+*) systemctl $1 db.service ;;
+esac"#;
+
+#[track_caller]
+fn assert_may_be_active(outcome: &OpOutcome, case: &str) {
+    assert!(matches!(outcome, OpOutcome::Failed { code: None, .. }), "{case}: {outcome:?}");
+}
+
+fn briefly(request: OpRequest) -> OpRequest {
+    within(request, Duration::from_millis(300))
+}
+
+/// Harm: systemd does not respond, the stop counts as done, and the unit runs on two nodes.
+#[tokio::test]
+async fn a_unit_may_be_active_while_systemd_is_silent() {
+    let site = with_units(&[("db.service", "ActiveState=active"), ("web.service", "ActiveState=active")]);
+    site.init("db", REDIRECT);
+    fs::write(site.file("silent"), "").expect("a file");
+    for action in [OpAction::Probe, OpAction::Stop] {
+        for name in ["systemd:web", "web", "db"] {
+            let outcome = site.run(within(unit(action, name), Duration::from_secs(2))).await;
+            assert_may_be_active(&outcome, &format!("{action} {name}"));
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_stop_is_not_done_if_systemd_falls_silent_during_it() {
+    for name in ["systemd:db", "db"] {
+        let site = with_units(&[("db.service", "ActiveState=active")]);
+        site.init("db", REDIRECT);
+        fs::write(site.file("hangs"), "").expect("a file");
+        let outcome = site.run(within(unit(OpAction::Stop, name), Duration::from_secs(3))).await;
+        assert_may_be_active(&outcome, name);
+    }
+}
+
+/// Harm: a standby reports that nothing runs there, while systemd is running the service or is about to.
+#[tokio::test]
+async fn a_probe_finds_a_unit_that_is_not_active_but_has_not_stopped() {
+    let cases = [
+        "ActiveState=activating\nSubState=auto-restart",
+        "ActiveState=maintenance",
+        "ActiveState=inactive\nJob=7\nActiveEnterTimestampMonotonic=1",
+        "ActiveState=inactive\nConsistsOf=db@a.service\nWants=db@a.service",
+    ];
+    for state in cases {
+        let site = with_units(&[("db.service", state), ("db@a.service", "ActiveState=active")]);
+        site.init("db", "exit 3");
+        for name in ["systemd:db", "db"] {
+            let outcome = site.run(briefly(unit(OpAction::Probe, name))).await;
+            assert!(
+                !matches!(outcome, OpOutcome::NotRunning | OpOutcome::Failed { code: Some(5), .. }),
+                "{name} {state}"
+            );
+        }
+    }
+    let site = with_units(&[("db.service", "LoadState=not-found\nActiveState=active")]);
+    assert_eq!(site.run(unit(OpAction::Probe, "db")).await, OpOutcome::Ok, "its file was removed");
+}
+
+/// Harm: the script's stop fails or does nothing, its status says "stopped", and the unit keeps running.
+#[tokio::test]
+async fn an_init_script_has_not_stopped_while_its_unit_is_running() {
+    let stop = async |script| {
+        let site = with_units(&[("db.service", "ActiveState=active\nSubState=running")]);
+        site.init("db", script);
+        assert_may_be_active(&site.run(briefly(lsb(OpAction::Stop, "db"))).await, script);
+    };
+    tokio::join!(stop("exit 1"), stop("[ $1 = stop ] || exit 3"));
+}
+
+/// Harm: a package is removed under a running service, and another node starts a second instance.
+#[tokio::test]
+async fn a_service_with_processes_is_not_stopped_because_it_is_not_installed() {
+    let site = Site::new();
+    site.init("db", "case $1 in start) setsid sleep 600 >/dev/null 2>&1 & ;; status) echo running ;; esac");
+    assert_eq!(site.run(lsb(OpAction::Start, "db")).await, OpOutcome::Ok);
+    site.init("db", "exit 5");
+    assert_may_be_active(&site.run(lsb(OpAction::Probe, "db")).await, "the program is gone");
+    fs::remove_file(site.dir.path().join("init.d/db")).expect("a script");
+    assert_may_be_active(&site.run(lsb(OpAction::Probe, "db")).await, "the script is gone");
+}
+
+#[tokio::test]
+#[ignore = "needs root: ./run test"]
+async fn a_masked_unit_with_processes_is_not_stopped() {
+    let site = with_units(&[]);
+    let (mut worker, path) = with_process(&site);
+    let state = format!("LoadState=masked\nActiveState=inactive\nControlGroup={path}\n");
+    fs::write(site.file("db.service"), state).expect("a unit");
+    let outcome = site.run(unit(OpAction::Probe, "systemd:db")).await;
+    worker.kill().and_then(|()| worker.wait()).expect("its end");
+    assert_may_be_active(&outcome, "masked");
+}
