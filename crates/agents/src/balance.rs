@@ -1,6 +1,6 @@
 //! The interface through which operations reach virtual servers.
 
-use crate::runner::AddressFuture;
+use crate::operation::AddressFuture;
 use hearth_types::{OpRequest, ResourceSpec};
 use std::sync::OnceLock;
 

@@ -5,9 +5,9 @@
 
 use crate::cancel::Cancel;
 use crate::http::{self, Excerpt, Request};
+use crate::operation::span;
 use crate::process::{self, Ending, Invocation};
 use crate::reason;
-use crate::runner::span;
 use crate::script::Scripts;
 use hearth_types::resource::check::{Check, Server};
 use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceId};

@@ -7,9 +7,9 @@
 
 use crate::cancel::Cancel;
 use crate::manual::Manual;
+use crate::operation::span;
 use crate::process::{self, Ending, Finished, Invocation};
 use crate::reason::{complaint, said};
-use crate::runner::span;
 use hearth_types::FenceTask;
 use std::collections::BTreeMap;
 use std::ffi::OsString;

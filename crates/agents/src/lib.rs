@@ -24,6 +24,7 @@ pub mod filesystem;
 pub mod http;
 mod lives;
 pub mod manual;
+mod operation;
 pub mod process;
 mod reason;
 pub mod runner;

@@ -12,13 +12,10 @@ use hearth_types::{
 };
 use nix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// What an [`AddressOps`] gives back.
-pub type AddressFuture<'a> = Pin<Box<dyn Future<Output = OpOutcome> + Send + 'a>>;
+pub use crate::operation::{AddressFuture, span};
 
 /// Operations on addresses, implemented for [`hearth_net::AddressAgent`].
 pub trait AddressOps: Send + Sync {
@@ -164,12 +161,4 @@ fn late(request: &OpRequest) -> Option<OpOutcome> {
         code: None,
         message: format!("not started: the right to start it ended {} ago", span(now.since(until))),
     })
-}
-
-/// `60 s` or `250 ms`, for messages.
-pub fn span(span: Duration) -> String {
-    match span.as_millis() {
-        millis if millis % 1000 == 0 => format!("{} s", millis / 1000),
-        millis => format!("{millis} ms"),
-    }
 }

@@ -20,8 +20,8 @@ mod umount;
 pub use notes::remember_in;
 
 use crate::cancel::Cancel;
+use crate::operation::span;
 use crate::process::Invocation;
-use crate::runner::span;
 use hearth_types::{MountPolicy, OpAction, OpOutcome};
 use notes::Note;
 use source::Source;

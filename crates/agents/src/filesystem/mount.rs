@@ -3,8 +3,8 @@
 use super::source::{Kind, Source};
 use super::{Mount, State, blocking, elsewhere, helper, look, prepare};
 use crate::cancel::Cancel;
+use crate::operation::span;
 use crate::process::{self, Ending, census};
-use crate::runner::span;
 use hearth_types::OpOutcome;
 use nix::errno::Errno;
 use nix::mount::MsFlags;

@@ -25,9 +25,9 @@ pub use ocf::manual;
 pub use stop::LONGEST_AFTERMATH;
 
 use crate::cancel::Cancel;
+use crate::operation::span;
 use crate::process::census::{self, names};
 use crate::process::{self, Ending, Finished, Invocation, Kin, Life};
-use crate::runner::span;
 use doubt::Doubt;
 use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceSpec, ScriptName};
 use service::{Service, Snapshot};
@@ -380,7 +380,7 @@ impl Call<'_> {
         let why = ocf::reason(&finished.said).filter(|_| self.request.action == OpAction::Monitor);
         match why {
             Some(why) => {
-                OpOutcome::Failed { code: Some(ocf::NOT_RUNNING), message: format!("it is not running: {why}") }
+                OpOutcome::Failed { code: Some(status::OCF_NOT_RUNNING), message: format!("it is not running: {why}") }
             }
             None => OpOutcome::NotRunning,
         }

@@ -1,13 +1,12 @@
 //! OCF agents: what they are told, and what their exit codes and words mean.
 
 use super::find::{Found, Manner};
-use super::status::Says;
 use super::{Call, GRACE, Scripts};
 use crate::cancel::Cancel;
 use crate::manual::Manual;
+use crate::operation::span;
 use crate::process::{self, Ending, Invocation, hash};
 use crate::reason;
-use crate::runner::span;
 use hearth_types::{OpAction, OpRequest, OpTimeouts, plain_name};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -16,8 +15,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
-/// Exit code of a monitor: it does not run.
-pub(super) const NOT_RUNNING: i32 = 7;
 /// What an agent writes before the reason that people should read.
 const REASON: &str = "ocf-exit-reason:";
 /// What the part that agents share says behind their own reason.
@@ -30,16 +27,6 @@ const FEATURES: &str = "3.16.1";
 const OTHERS: &str = "CRM_meta_notify_";
 /// A parameter that is none of the agent: how deep its monitor looks.
 const LEVEL: &str = "OCF_CHECK_LEVEL";
-
-/// What a monitor's exit code says.
-pub(super) fn says(code: i32) -> Says {
-    match code {
-        // Runs, promoted, and both of them impaired.
-        0 | 8 | 190 | 191 => Says::Running,
-        NOT_RUNNING => Says::Stopped,
-        _ => Says::Nothing,
-    }
-}
 
 /// What an exit code means where it is an error.
 fn meaning(code: i32) -> Option<&'static str> {

@@ -3,6 +3,8 @@
 use super::find::Manner;
 use crate::process::{Ending, Finished};
 
+/// The exit code of an OCF monitor for a resource that is not running.
+pub(super) const OCF_NOT_RUNNING: i32 = 7;
 /// Most of an answer that goes into a message.
 const TEXT_MAX: usize = 80;
 
@@ -31,7 +33,7 @@ impl Answer {
     pub(super) fn new(manner: Manner, finished: &Finished) -> Answer {
         let says = match (manner, finished.ending) {
             (_, Ending::Signalled(_) | Ending::TimedOut { .. } | Ending::Cancelled) => Says::Nothing,
-            (Manner::Ocf, Ending::Exited(code)) => super::ocf::says(code),
+            (Manner::Ocf, Ending::Exited(code)) => by_ocf_code(code),
             (Manner::Lsb, Ending::Exited(code)) => match by_exit_code(code) {
                 Some(true) => Says::Running,
                 Some(false) if explains_usage(&finished.said) => Says::Neither,
@@ -89,6 +91,16 @@ fn says_stopped(stdout: &str) -> bool {
 /// What a script says that does not know the word `status`.
 fn explains_usage(said: &str) -> bool {
     said.to_ascii_lowercase().contains("usage")
+}
+
+/// Evaluates the exit code of an OCF monitor.
+fn by_ocf_code(code: i32) -> Says {
+    match code {
+        // Runs, promoted, and both of them impaired.
+        0 | 8 | 190 | 191 => Says::Running,
+        OCF_NOT_RUNNING => Says::Stopped,
+        _ => Says::Nothing,
+    }
 }
 
 /// Judged by exit code, as LSB says; none: the script itself does not know.
