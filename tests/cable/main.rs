@@ -18,6 +18,7 @@ mod clock;
 mod crowd;
 mod daemon;
 mod disk;
+mod drbd;
 mod drill;
 mod fence;
 mod figures;

@@ -95,3 +95,18 @@ fn of_a_pair_that_hears_each_other_one_is_fenced() {
     let (code, last) = fence(vec![heard.to_string(), dc.to_string(), done]);
     assert_eq!((code, is_order(&last)), (Some(0), true), "{last}");
 }
+
+/// Harm: a pair in which Hearth runs nothing is split, both handlers skip their turn, and both nodes are switched off.
+#[test]
+fn a_split_pair_does_not_fence_each_other() {
+    let split = |dc: &str, under_way: &[&str]| {
+        let mut reply = told(3, -9, None, false);
+        reply["status"]["resources"] = json!([]);
+        reply["status"]["dc"] = json!(dc);
+        reply["status"]["fencing"]["under_way"] = json!(under_way);
+        reply.to_string()
+    };
+    let fenced = told(20, -9, Some(19), false).to_string();
+    let (code, last) = fence(vec![split("h2", &[]), split("h1", &["h2 must be fenced first"]), fenced]);
+    assert_eq!((code, is_order(&last)), (Some(0), false), "{last}");
+}

@@ -2,9 +2,9 @@
 //! once that machine is provably off. Hearth fences it in its own order: the daemons of a pair would fence each other.
 
 use super::drbd::patiently;
-use super::{Answer, FAILED, lost, status, usage};
+use super::{Answer, FAILED, lost, node_named, status, usage};
 use crate::connection::{ask, misplaced};
-use hearth_control::{Reply, Request, Status};
+use hearth_control::{NodeView, Reply, Request, Status};
 use std::io::Read;
 use std::path::Path;
 use std::process::Command;
@@ -12,8 +12,8 @@ use std::time::Duration;
 
 /// Between two looks at what Hearth knows.
 const LOOK: Duration = Duration::from_secs(1);
-/// How long all fence devices may take for one order.
-const FENCING: Duration = Duration::from_secs(600);
+/// How long to wait for the result of a fence command. The daemon enforces the timeouts of the devices, which may be long.
+const FENCING: Duration = Duration::from_secs(86_400);
 /// corosync may notice a loss so much later than Hearth. No machine dies twice in that time.
 const NOTICED_MS: u64 = 60_000;
 /// dlm tells whole seconds.
@@ -39,14 +39,15 @@ pub(super) fn fence(socket: &Path) -> Answer {
                 .to_owned(),
         )
     })?;
-    let node = corosync_name(id)?;
+    let name = corosync_name(id)?;
     loop {
-        match way(&patiently(Duration::MAX, || status(socket))?, &node, lost_s * SECOND_MS)
-            .map_err(|why| (why, FAILED))?
-        {
+        let status = patiently(Duration::MAX, || status(socket))?;
+        let node = node_named(&status, &name).filter(|node| !node.local);
+        let node = node.ok_or_else(|| (format!("{name} is no other node of this cluster"), FAILED))?;
+        match way(&status, node, lost_s * SECOND_MS) {
             Way::Fenced => return Ok(String::new()),
             Way::Wait => std::thread::sleep(LOOK),
-            Way::Order => return order(socket, node),
+            Way::Order => return order(socket, node.name.clone()),
         }
     }
 }
@@ -79,9 +80,7 @@ fn named(nodes: &str, id: u64) -> Option<String> {
 }
 
 /// What to do about a machine that corosync had lost at a moment.
-fn way(status: &Status, name: &str, lost_ms: u64) -> Result<Way, String> {
-    let node = status.nodes.iter().find(|node| node.name.eq_ignore_ascii_case(name));
-    let node = node.filter(|node| !node.local).ok_or_else(|| format!("{name} is no other node of this cluster"))?;
+fn way(status: &Status, node: &NodeView, lost_ms: u64) -> Way {
     let at = |ago_ms: u64| status.wall_ms.saturating_sub(ago_ms);
     let heard = node.heard_ms.map(at);
     let history = status.fencing.iter().flat_map(|fencing| &fencing.history);
@@ -90,15 +89,15 @@ fn way(status: &Status, name: &str, lost_ms: u64) -> Result<Way, String> {
         fenced >= lost_ms || (fenced + NOTICED_MS >= lost_ms && heard.is_none_or(|heard| heard < fenced))
     });
     if is_fenced {
-        return Ok(Way::Fenced);
+        return Way::Fenced;
     }
-    if heard.is_some_and(|heard| heard > lost_ms + SECOND_MS) {
-        // Only corosync has lost it. Both of a pair are asked to fence the other one.
-        let is_mine = status.nodes.len() > 2 || status.dc.as_ref() == Some(&status.local);
-        return Ok(if is_mine { Way::Order } else { Way::Wait });
-    }
+    // A fence command waits for no turn, and dlm asks both nodes of a pair to fence the other one: only the DC may send it.
+    let may_order = status.nodes.len() > 2 || status.dc.as_ref() == Some(&status.local);
+    let only_corosync_lost_it = heard.is_some_and(|heard| heard > lost_ms + SECOND_MS);
     let may_run = status.resources.iter().any(|resource| resource.may_be_active.contains(&node.name));
-    Ok(if node.online || node.unclean || may_run { Way::Wait } else { Way::Order })
+    let is_fencing = status.nodes.len() == 2 && status.fencing.as_ref().is_some_and(|it| !it.under_way.is_empty());
+    let hearth_decides = !only_corosync_lost_it && (node.online || node.unclean || may_run || is_fencing);
+    if may_order && !hearth_decides { Way::Order } else { Way::Wait }
 }
 
 #[cfg(test)]

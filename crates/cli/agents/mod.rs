@@ -10,7 +10,7 @@ mod resource;
 
 use crate::connection::{PATIENCE, ask, misplaced};
 use crate::trouble::{Exit, Trouble};
-use hearth_control::{AttributeOf, AttributeView, Reply, Request, Status};
+use hearth_control::{AttributeOf, AttributeView, NodeView, Reply, Request, Status};
 use std::path::Path;
 use std::time::Duration;
 
@@ -80,6 +80,14 @@ fn local(socket: &Path) -> Result<String, (String, u8)> {
         Ok(node) if !node.is_empty() => Ok(node),
         _ => status(socket).map(|status| status.local),
     }
+}
+
+/// Returns the node that DRBD or corosync calls `name`. Case is ignored, and one of the two names may lack the domain.
+fn node_named<'a>(status: &'a Status, name: &str) -> Option<&'a NodeView> {
+    let is_host_of = |host: &str, full: &str| full.split('.').next().is_some_and(|it| it.eq_ignore_ascii_case(host));
+    let exact = status.nodes.iter().find(|node| node.name.eq_ignore_ascii_case(name));
+    let mut similar = status.nodes.iter().filter(|node| is_host_of(&node.name, name) || is_host_of(name, &node.name));
+    exact.or_else(|| similar.next().filter(|_| similar.next().is_none()))
 }
 
 /// By which number Pacemaker would know a node.
