@@ -1,13 +1,14 @@
-//! Events of earlier runs of hearthd on this node: the end of each run's recording is lived through, and the node that comes
-//! of it is asked for its timeline.
+//! Events of earlier runs of hearthd on this node. They are read from the daemon's stored history; a run that has none there is
+//! reconstructed from its recording, as far as that is certain.
 
 use crate::args::DEFAULT_SOCKET;
+use crate::replay::confirmed;
 use hearth_config::Hidden;
-use hearth_control::{Reply, Request, TimelineEvent};
-use hearth_controller::{Controller, Input, Output};
-use hearth_recording::{Item, Reader, Replay};
-use hearth_types::{Incarnation, Timestamp};
-use std::collections::VecDeque;
+use hearth_control::TimelineEvent;
+use hearth_controller::Controller;
+use hearth_recording::{Item, Reader};
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 /// Where hearthd records unless it was told otherwise.
@@ -28,9 +29,9 @@ pub(crate) struct Wanted {
 #[derive(Debug, Default)]
 pub(crate) struct Earlier {
     /// Oldest first.
-    pub(crate) events: VecDeque<TimelineEvent>,
-    /// Why older ones are missing, for people.
-    pub(crate) missing: Option<String>,
+    pub(crate) events: Vec<TimelineEvent>,
+    /// Sentences about events that are or may be missing.
+    pub(crate) notes: Vec<String>,
 }
 
 /// The usual folder is that of the usual daemon: one with a socket of its own has another, which `HEARTH_RECORDING` names.
@@ -39,58 +40,105 @@ pub(crate) fn folder(socket: &Path) -> Option<PathBuf> {
     std::env::var_os("HEARTH_RECORDING").map(PathBuf::from).or_else(usual)
 }
 
-/// Events of before `first`, the oldest that the present run has told; none: all that are kept.
+/// One run of the daemon.
+enum Run {
+    Stored(Vec<TimelineEvent>),
+    /// A run without stored events.
+    Recorded {
+        id: String,
+        version: String,
+        /// The parts of its recording, oldest first.
+        files: Vec<PathBuf>,
+    },
+}
+
+/// Returns the events before `first`, the oldest that the running daemon has reported, or all events without one. `folder` holds
+/// the recordings and lies in the state directory.
 pub(crate) fn events(folder: &Path, first: Option<&TimelineEvent>, wanted: &Wanted) -> Earlier {
-    let mut found = Earlier::default();
-    let files = match files(folder) {
-        Ok(files) => files,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return found,
+    let state = folder.parent().unwrap_or(folder);
+    let mut runs = match runs(state, folder) {
+        Ok(runs) => runs,
         Err(error) => {
-            let text = format!("earlier runs of hearthd are recorded in {}, for root to read", folder.display());
-            found.missing = Some(if error.kind() == std::io::ErrorKind::PermissionDenied {
-                text
-            } else {
-                format!("{text}: {error}")
-            });
-            return found;
+            let note = match error.kind() {
+                ErrorKind::PermissionDenied => "only root can see earlier runs of hearthd".to_owned(),
+                _ => format!("earlier runs of hearthd cannot be read from {}: {error}", state.display()),
+            };
+            return Earlier { events: Vec::new(), notes: vec![note] };
         }
     };
-    let mut told: Option<Incarnation> = None;
-    for file in files.iter().rev() {
-        let enough = wanted.last.is_some_and(|last| found.events.len() >= last)
-            || found.events.front().is_some_and(|event| event.wall_ms < wanted.since);
-        if enough {
+    let (mut found, mut count, mut lost, mut versions) = (Vec::new(), 0_usize, 0, BTreeSet::new());
+    while let Some(run) = runs.pop().filter(|_| wanted.last.is_none_or(|last| count < last)) {
+        let (mut events, version) = match run {
+            Run::Stored(events) => (events, None),
+            Run::Recorded { files, version, .. } => (confirmed::events(&files), Some(version)),
+        };
+        // An older daemon does not name its run, so an event is recognized by its number and time.
+        let is_current = |first: &&TimelineEvent| {
+            let is_same = |event: &TimelineEvent| (event.id, event.at_ns) == (first.id, first.at_ns);
+            events.iter().any(|event| (first.run.is_some() && event.run == first.run) || is_same(event))
+        };
+        if let Some(first) = first.filter(is_current) {
+            events.retain(|event| event.id < first.id);
+            if first.id == 1 {
+                continue;
+            }
+        }
+        let is_oldest_wanted = events.first().is_some_and(|event| event.wall_ms < wanted.since);
+        events.retain(|event| event.wall_ms >= wanted.since);
+        match version {
+            Some(version) => drop(versions.insert(version)),
+            None => lost += events.windows(2).map(|pair| pair[1].id - pair[0].id - 1).sum::<u64>(),
+        }
+        events.retain(|event| wanted.subject.as_ref().is_none_or(|subject| event.subject == *subject));
+        count += events.len();
+        found.push(events);
+        if is_oldest_wanted {
             break;
         }
-        let Ok(bytes) = hearth_runtime::vault::recording(file) else { continue };
+    }
+    let surplus = wanted.last.map_or(0, |last| count.saturating_sub(last));
+    Earlier { events: found.into_iter().rev().flatten().skip(surplus).collect(), notes: notes(versions, lost) }
+}
+
+fn notes(versions: BTreeSet<String>, lost: u64) -> Vec<String> {
+    let recorded = (!versions.is_empty()).then(|| {
+        let versions = Vec::from_iter(versions).join(" and ");
+        format!(
+            "some earlier runs, of hearth {versions}, have no stored events, so their history cannot be exact: only events that \
+             their recordings confirm are shown. The log has the others"
+        )
+    });
+    let lost = (lost > 0).then(|| format!("events that could not be stored: {lost}. The log may have them"));
+    recorded.into_iter().chain(lost).collect()
+}
+
+/// Returns all runs that have stored events or a recording, oldest first.
+fn runs(state: &Path, folder: &Path) -> std::io::Result<Vec<Run>> {
+    let stored = hearth_runtime::history::read(state)?;
+    let known: BTreeSet<String> = stored.iter().filter_map(|events| events[0].run.clone()).collect();
+    let mut stored = stored.into_iter().peekable();
+    let files =
+        files(folder).or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(Vec::new()) } else { Err(error) })?;
+    let mut runs = Vec::new();
+    for file in files {
+        let Ok(bytes) = hearth_runtime::vault::recording(&file) else { continue };
         // A part that was only just begun tells nothing.
         let Ok(Some(Ok(Item::Head(head)))) = Reader::new(&bytes).map(|mut reader| reader.next()) else { continue };
-        if told == Some(head.incarnation) {
-            continue;
-        }
-        match lived_through(&bytes, wanted) {
-            Ok(Some(events)) => {
-                told = Some(head.incarnation);
-                let same_run = |first: &&TimelineEvent| {
-                    events.iter().any(|event| (event.id, event.at_ns) == (first.id, first.at_ns))
-                };
-                let until = first.filter(same_run).map_or(u64::MAX, |first| first.id);
-                let events = events.into_iter().filter(|event| event.id < until);
-                events.rev().for_each(|event| found.events.push_front(event));
-            }
-            Ok(None) => {}
-            Err(why) => {
-                told = Some(head.incarnation);
-                found
-                    .missing
-                    .get_or_insert(format!("an earlier run, of hearth {}, cannot be read: {why}", head.version));
+        let run = head.incarnation.to_string();
+        match runs.last_mut() {
+            _ if known.contains(&run) => {}
+            Some(Run::Recorded { id, files, .. }) if *id == run => files.push(file),
+            _ => {
+                // After a downgrade, a run without stored events follows runs that have them.
+                while let Some(events) = stored.next_if(|events| events[0].wall_ms < head.wall_ms) {
+                    runs.push(Run::Stored(events));
+                }
+                runs.push(Run::Recorded { id: run, version: head.version, files: vec![file] });
             }
         }
     }
-    found.events.retain(|event| event.wall_ms >= wanted.since);
-    let more = wanted.last.map_or(0, |last| found.events.len().saturating_sub(last));
-    found.events.drain(..more);
-    found
+    runs.extend(stored.map(Run::Stored));
+    Ok(runs)
 }
 
 /// Recordings, oldest first.
@@ -106,20 +154,6 @@ pub(crate) fn files(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// The timeline at the end of a part, as the node itself would have told it; none: nothing is known there, but an older part
-/// of the run may know.
-fn lived_through(bytes: &[u8], wanted: &Wanted) -> Result<Option<Vec<TimelineEvent>>, String> {
-    let mut replay = Replay::new(bytes).map_err(|error| error.to_string())?;
-    // What is damaged further on, or cut off because the daemon was killed, takes nothing from what stands before it.
-    while let Ok(Some(_)) = replay.step() {}
-    let Some(node) = replay.controller().filter(|node| node.can_be_cloned()) else { return Ok(None) };
-    let request = Request::Timeline { last: None, subject: wanted.subject.clone(), follow: false };
-    let mut events = asked(node.clone(), replay.now(), request);
-    events.iter_mut().for_each(|event| event.wall_ms = replay.wall_ms(Timestamp(event.at_ns)));
-    hide_passwords(&mut events, Some(node));
-    Ok(Some(events))
-}
-
 /// A recording has names as they are, with the passwords that people put into them: stars are shown.
 pub(crate) fn hide_passwords(events: &mut [TimelineEvent], node: Option<&Controller>) {
     let mut hidden = Hidden::default();
@@ -130,18 +164,5 @@ pub(crate) fn hide_passwords(events: &mut [TimelineEvent], node: Option<&Control
         for event in events {
             (event.subject, event.text) = (hidden.shown(&event.subject), hidden.shown(&event.text));
         }
-    }
-}
-
-fn asked(mut node: Controller, now: Timestamp, request: Request) -> Vec<TimelineEvent> {
-    let (token, mut outputs) = (u64::MAX, Vec::new());
-    node.handle(now, Input::Request { token, request, by: "timeline".to_owned() }, &mut outputs);
-    let answer = outputs.into_iter().find_map(|output| match output {
-        Output::Reply { token: u64::MAX, reply, .. } => Some(*reply),
-        _ => None,
-    });
-    match answer {
-        Some(Reply::Timeline { events, .. }) => events,
-        _ => Vec::new(),
     }
 }

@@ -39,13 +39,13 @@ pub(crate) fn run(socket: &Path, options: &TimelineOptions, look: &Look) -> Resu
     let mut within = Some(PATIENCE);
     while let Some(reply) = connection.reply(within)? {
         let Reply::Timeline { events, dropped } = reply else { return Err(misplaced(&reply)) };
-        let mut told = Told { dropped: 0, missing: None, events };
+        let mut told = Told { dropped: 0, notes: Vec::new(), events };
         if within.is_some() {
             let earlier = before(folder.as_deref(), &told.events, &wanted);
             // Only who asked for all of them misses those.
             let all = options.last.is_none() && options.since.is_none() && earlier.events.is_empty();
             let events = earlier.events.into_iter().chain(told.events).collect();
-            told = Told { dropped: if all { dropped } else { 0 }, missing: earlier.missing, events };
+            told = Told { dropped: if all { dropped } else { 0 }, notes: earlier.notes, events };
             add_real_servers(&mut told.events, views(run_folder(socket)), options);
         }
         told.events.retain(|event| event.wall_ms >= since);
@@ -67,6 +67,14 @@ fn add_real_servers(events: &mut Vec<TimelineEvent>, directors: Vec<BalanceView>
     if events.len() > before {
         // The daemon's own stay in their order.
         events.sort_by_key(|event| event.wall_ms);
+        // A director's event counts as part of the run during which it happened.
+        let mut run = events.iter().find_map(|event| event.run.clone());
+        for event in events.iter_mut() {
+            match event.id {
+                0 => event.run.clone_from(&run),
+                _ => run.clone_from(&event.run),
+            }
+        }
         let most = options.last.unwrap_or(events.len());
         events.drain(..events.len().saturating_sub(most));
     }
@@ -76,8 +84,8 @@ fn add_real_servers(events: &mut Vec<TimelineEvent>, directors: Vec<BalanceView>
 struct Told {
     /// Older events that were not kept.
     dropped: u64,
-    /// Why others are missing.
-    missing: Option<String>,
+    /// Why others are or may be missing.
+    notes: Vec<String>,
     events: Vec<TimelineEvent>,
 }
 
@@ -86,19 +94,20 @@ fn before(folder: Option<&Path>, events: &[TimelineEvent], wanted: &Wanted) -> T
     let left = wanted.last.map(|last| last.saturating_sub(events.len()));
     let reached = events.first().is_some_and(|first| first.wall_ms < wanted.since);
     let Some(folder) = folder.filter(|_| left != Some(0) && !reached) else {
-        return Told { dropped: 0, missing: None, events: Vec::new() };
+        return Told { dropped: 0, notes: Vec::new(), events: Vec::new() };
     };
     let found = earlier::events(folder, events.first(), &Wanted { last: left, ..wanted.clone() });
-    Told { dropped: 0, missing: found.missing, events: found.events.into() }
+    Told { dropped: 0, notes: found.notes, events: found.events }
 }
 
 fn shown(told: &Told, drawing: &mut Drawing, options: &TimelineOptions, look: &Look) -> Result<String, Trouble> {
     if options.json {
+        told.notes.iter().for_each(|note| eprintln!("note: {}", crate::page::clean_lines(note)));
         return json_lines(&told.events);
     }
     let mut page = Page::new(look);
-    if let Some(missing) = &told.missing {
-        page.line(Tone::Dim, &format!("({missing})"));
+    for note in &told.notes {
+        page.line(Tone::Dim, &format!("({note})"));
     }
     Ok(page.text().to_owned() + &drawing.draw(&told.events, told.dropped, look))
 }
@@ -123,6 +132,7 @@ const REMEMBERED: usize = 10_000;
 #[derive(Debug, Default)]
 pub(crate) struct Drawing {
     day: Option<Date>,
+    run: Option<String>,
     last_id: u64,
     last_ns: Option<u64>,
     depths: BTreeMap<u64, usize>,
@@ -144,9 +154,9 @@ impl Drawing {
     }
 
     fn one(&mut self, page: &mut Page, event: &TimelineEvent, look: &Look) {
-        if event.id <= self.last_id && event.id > 0 {
+        if event.id > 0 && (event.run != self.run || event.id <= self.last_id) {
             // Another run of hearthd: its events are numbered from 1 again.
-            *self = Drawing { day: self.day, ..Drawing::default() };
+            *self = Drawing { day: self.day, run: event.run.clone(), ..Drawing::default() };
         }
         self.last_id = if event.id > 0 { event.id } else { self.last_id };
         let at = clock::local(event.wall_ms, &look.zone);
@@ -201,6 +211,7 @@ mod tests {
 
     fn event(id: u64, cause: Option<u64>) -> TimelineEvent {
         TimelineEvent {
+            run: None,
             id,
             wall_ms: id,
             at_ns: id * 1_000_000,

@@ -22,7 +22,7 @@ const TWO: [&str; 2] = ["a", "b"];
 /// All of these have started, at that time, but a.
 fn without_a(names: &[&'static str], line: &str, status: &str) -> (Bench, u64) {
     let mut files = Files { haresources: ADDRESS_LINE.into(), ..Files::default() };
-    files.ha_cf = files.ha_cf.replace("initdead 2s", "initdead 120s");
+    files.ha_cf = files.ha_cf.replace("initdead 2s\n", "");
     let list = names.join(",");
     files.ha_cf.push_str(&format!("stonith_host * /mnt/ha.d/resource.d/fence_lab pcmk_host_list={list}\n{line}\n"));
     files.scripts.push(("fence_lab".into(), AGENT.replace("STATUS", status)));
@@ -56,5 +56,25 @@ fn a_machine_that_is_on_is_waited_for() {
         }
         bench.cluster.start("a").unwrap();
         bench.served_by("a", from);
+    }
+}
+
+/// Harm: after a power failure the faster node does not wait the time that was written for the slower one.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_written_initdead_is_waited_for_whatever_answers() {
+    let tiebreaker = || {
+        let mut files = Files { haresources: ADDRESS_LINE.into(), ..Files::default() };
+        files.ha_cf = files.ha_cf.replace("initdead 2s", "initdead 4s") + "ping 10.77.0.1\ntiebreaker ping\n";
+        let (bench, from) = (Bench::of(&TWO, files, UDP), now());
+        bench.cluster.start("b").unwrap();
+        (bench, from)
+    };
+    let called_off = || without_a(&TWO, "wait_for_all no\ninitdead 4s", "2");
+    for start in [&tiebreaker as &dyn Fn() -> (Bench, u64), &called_off] {
+        let (bench, from) = start();
+        if bench.served_by("b", from) - from < ms(4000) {
+            bench.fail("b serves before initdead is over");
+        }
     }
 }

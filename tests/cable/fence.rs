@@ -195,3 +195,26 @@ fn an_owner_with_two_supplies_is_off_when_both_are() {
         assert!(shown.contains(words), "no `{words}` in {shown}");
     }
 }
+
+/// Harm: a slow agent is killed, or its node is fenced by the peer, before the time that its meta-data ask for is over.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_timeout_in_an_agents_meta_data_reaches_the_daemon() {
+    let agent = r#"#!/bin/sh
+case $(cat) in *action=metadata*)
+    echo "<resource-agent><actions><action name='off' timeout='3000s'/><action name='monitor'/></actions></resource-agent>" ;;
+esac
+"#;
+    let mut files = Files { haresources: "a 10.77.0.50/24/eth0\n".into(), ..Files::default() };
+    files.ha_cf.push_str(&DEVICES.replace("timeout fence 2s\n", ""));
+    files.scripts = vec![("fence_lab".into(), agent.into())];
+    let mut bench = Bench::cold(files, crate::bench::UDP).warm();
+    let check = bench.cluster.order("b", &["check", "-d", "/mnt/ha.d"]).unwrap().1;
+    assert!(check.contains("its timeout is 3000s"), "{check}");
+    bench.cluster.lab.power_off("a").unwrap();
+    let is_long =
+        |text: &String| text.split(' ').filter_map(|word| word.parse::<u32>().ok()).any(|seconds| seconds > 2900);
+    bench.wait("b", "the turn of a is that long", |status| {
+        status.fencing.iter().flat_map(|it| &it.under_way).any(is_long)
+    });
+}

@@ -26,6 +26,7 @@ mod flood;
 mod freeze;
 mod groups;
 mod growth;
+mod history;
 mod idle;
 mod interfaces;
 mod ipv6;

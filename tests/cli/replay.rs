@@ -263,3 +263,50 @@ fn a_timeline_reaches_back_beyond_the_last_start() {
     assert_eq!(exit, Some(4));
     assert!(gone.contains("04:00:0"), "what a dead daemon saw: {gone}");
 }
+
+/// Runs `hearth timeline --json` without a daemon on a state directory, and returns the events and the notes.
+fn timeline_of(state: &Path) -> (Vec<serde_json::Value>, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
+    command.env_clear().env("HEARTH_SOCKET", state.join("none")).env("HEARTH_RECORDING", state.join("recording"));
+    let output = command.args(["timeline", "--json"]).output().unwrap();
+    let events =
+        String::from_utf8(output.stdout).unwrap().lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    (events, String::from_utf8(output.stderr).unwrap())
+}
+
+/// Harm: newer code replays an older recording, and the timeline warns of a disk that was healthy.
+#[test]
+fn a_timeline_invents_nothing_where_a_recording_does_not_match() {
+    let state = tempfile::tempdir().unwrap();
+    std::fs::create_dir(state.path().join("recording")).unwrap();
+    let of = |bytes: &[u8]| {
+        std::fs::write(state.path().join("recording/00000001.rec"), bytes).unwrap();
+        timeline_of(state.path())
+    };
+    let (whole, _) = of(&recording());
+    let items = Vec::from_iter(Reader::new(&recording()).unwrap().flatten());
+    let is_write =
+        |item: &Item| matches!(item, Item::Input { input, .. } if matches!(**input, Input::Persisted { .. }));
+    let first_write = items.iter().position(is_write).unwrap();
+    let (events, notes) = of(&without(&recording(), first_write as u64));
+    assert!(events.len() < whole.len() && whole.starts_with(&events), "{events:#?}");
+    assert!(notes.contains("cannot be exact"), "{notes}");
+}
+
+/// Harm: a later release cannot read the stored events, or shows a run twice because it also has a recording.
+#[test]
+fn stored_events_are_shown_as_they_were_stored() {
+    let state = tempfile::tempdir().unwrap();
+    ["events", "recording"].iter().for_each(|name| std::fs::create_dir(state.path().join(name)).unwrap());
+    let sample = &std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/events-1.jsonl")).unwrap();
+    let stored: Vec<serde_json::Value> = sample.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    std::fs::write(state.path().join("events/current.jsonl"), sample).unwrap();
+    let run = Incarnation(stored[0]["run"].as_str().unwrap().parse().unwrap());
+    std::fs::write(state.path().join("recording/00000001.rec"), recorded(run, 1)).unwrap();
+    let (events, notes) = timeline_of(state.path());
+    assert!(events == stored && !notes.contains("note:"), "{notes}{events:#?}");
+    let holed: String =
+        sample.split_inclusive('\n').enumerate().filter(|(at, _)| *at != 1).map(|(_, line)| line).collect();
+    std::fs::write(state.path().join("events/current.jsonl"), holed).unwrap();
+    assert!(timeline_of(state.path()).1.contains("could not be stored: 1."));
+}

@@ -15,7 +15,7 @@ const ROOT: &str = "resource-agent";
 struct Parameter {
     name: String,
     required: bool,
-    default: bool,
+    default: Option<String>,
     /// The older name that it stands for.
     obsoletes: Option<String>,
     /// Whether another one stands for it.
@@ -63,7 +63,7 @@ impl Manual {
             manual.parameters.push(Parameter {
                 name: name.to_owned(),
                 required: says(node, "required"),
-                default: content.is_some_and(|content| content.has_attribute("default")),
+                default: content.and_then(|content| content.attribute("default")).map(str::to_owned),
                 obsoletes: node.attribute("obsoletes").map(str::to_owned),
                 deprecated: says(node, "deprecated"),
             });
@@ -112,6 +112,12 @@ impl Manual {
         self.times.iter().filter(|(name, _)| name == action).map(|(_, time)| *time).max()
     }
 
+    /// Returns the value of a parameter that is a duration: the one in `params`, or else the agent's default.
+    pub fn duration_of(&self, name: &str, params: &[(String, String)]) -> Option<Duration> {
+        let given = params.iter().find(|(given, _)| self.spelled(given) == name).map(|(_, value)| value);
+        time(given.or_else(|| self.parameters.iter().find(|known| known.name == name)?.default.as_ref())?)
+    }
+
     /// Whether it waits by itself until the machine is off, as the library of fence-agents does: that has a time for it.
     pub fn looks_itself(&self) -> bool {
         self.has("power_timeout")
@@ -141,7 +147,7 @@ impl Manual {
             told.iter().any(|name| *name == parameter.name || parameter.obsoletes.as_deref() == Some(name))
         };
         let missing = |parameter: &&Parameter| {
-            parameter.required && !parameter.deprecated && !parameter.default && !given(parameter)
+            parameter.required && !parameter.deprecated && parameter.default.is_none() && !given(parameter)
         };
         let missing = self.parameters.iter().filter(missing);
         strange.chain(missing.map(|parameter| format!("it demands `{}`", parameter.name))).collect()

@@ -114,6 +114,24 @@ pub struct Report {
     pub upto: AssignmentId,
     /// What.
     pub what: ReportKind,
+    /// For a failure, the reporting node's wall time in milliseconds since 1970. For display only; older daemons ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wall_ms: Option<u64>,
+}
+
+impl ReportKind {
+    /// Returns true if the report adds a [`crate::Failure`] to the cluster state.
+    pub fn is_failure(&self) -> bool {
+        match self {
+            Self::ProbeFailed { .. }
+            | Self::MigrationFailed { .. }
+            | Self::StartFailed { .. }
+            | Self::StopFailed { .. }
+            | Self::StopForced { .. }
+            | Self::MonitorFailed { .. } => true,
+            Self::Started | Self::Running | Self::Stopped | Self::NotRunning | Self::Sent => false,
+        }
+    }
 }
 
 /// What a node stated of the wire versions that it speaks.

@@ -119,6 +119,9 @@ pub struct Failure {
     pub message: String,
     /// Entry of the newest.
     pub index: Index,
+    /// [`crate::Report::wall_ms`] of the newest; `None` if an older daemon reported or relayed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wall_ms: Option<u64>,
 }
 
 /// A placement that somebody asked for.

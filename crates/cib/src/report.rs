@@ -47,23 +47,23 @@ impl Record {
             ReportKind::ProbeFailed { code, message } => {
                 self.may_run(resource, node, upto);
                 self.set_state(resource, node, ResourceState::Unknown);
-                self.count(resource, node, OpAction::Probe, *code, message);
+                self.count(report, OpAction::Probe, *code, message);
             }
             ReportKind::Stopped | ReportKind::NotRunning => self.stopped(resource, node, upto),
             ReportKind::Sent => self.sent(resource, node),
             ReportKind::MigrationFailed { code, message } => {
                 let sends = self.migrations.get(resource).is_some_and(|it| it.from == *node);
                 let action = if sends { OpAction::MigrateTo } else { OpAction::MigrateFrom };
-                self.count(resource, node, action, *code, message);
+                self.count(report, action, *code, message);
                 self.end_migration(resource);
             }
             ReportKind::StartFailed { code, message } => {
-                self.count(resource, node, OpAction::Start, *code, message);
+                self.count(report, OpAction::Start, *code, message);
                 self.stopped(resource, node, upto);
                 self.end_placement(resource, node);
             }
             ReportKind::StopFailed { code, message } => {
-                self.count(resource, node, OpAction::Stop, *code, message);
+                self.count(report, OpAction::Stop, *code, message);
                 let spec = self.spec(resource);
                 if spec.is_some_and(|spec| spec.owns.is_empty() && spec.on_stop_fail == OnStopFail::Ignore) {
                     self.stopped(resource, node, upto);
@@ -74,10 +74,10 @@ impl Record {
             }
             ReportKind::StopForced { message } => {
                 let message = format!("had to be forced: {message}");
-                self.count(resource, node, OpAction::Stop, None, &message);
+                self.count(report, OpAction::Stop, None, &message);
             }
             ReportKind::MonitorFailed { code, message } => {
-                self.count(resource, node, OpAction::Monitor, *code, message);
+                self.count(report, OpAction::Monitor, *code, message);
                 self.set_state(resource, node, ResourceState::Failed);
             }
         }
@@ -110,13 +110,15 @@ impl Record {
         }
     }
 
-    fn count(&mut self, resource: &ResourceId, node: &NodeName, action: OpAction, code: Option<i32>, message: &str) {
+    fn count(&mut self, report: &Report, action: OpAction, code: Option<i32>, message: &str) {
+        let Report { resource, node, wall_ms, .. } = report;
         if self.spec(resource).is_none() {
             return;
         }
         let key = (resource.clone(), node.clone(), action);
         let count = self.failures.get(&key).map_or(0, |failure| failure.count).saturating_add(1);
-        self.failures.insert(key, Failure { count, code, message: shortened(message), index: self.applied });
+        self.failures
+            .insert(key, Failure { count, code, message: shortened(message), index: self.applied, wall_ms: *wall_ms });
     }
 
     /// What somebody asked for ends where it cannot be had.

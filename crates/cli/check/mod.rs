@@ -26,7 +26,8 @@ pub(crate) fn run(options: &CheckOptions, look: &Look) -> Result<Exit, Trouble> 
             .help("another folder: hearth check -d DIR")
     })?;
     let mut parsed = hearth_config::parse(&sources, &files::System::new(directory));
-    if let Some(config) = &parsed.config {
+    if let Some(config) = &mut parsed.config {
+        hearth_runtime::read_fence_timeouts(&mut config.cluster.fencing);
         // What is worst is read last: behind it stands only the summary.
         parsed.complaints.extend(files::survey(&sources, config));
     }

@@ -303,6 +303,7 @@ pub(crate) fn gaps(cluster: &ClusterConfig) -> Vec<(Fault, String)> {
         // R-MEM-8
         false
             if !cluster.fencing.is_configured()
+                && !timing.initdead_is_written
                 && (cluster.permits.tiebreaker_ping || cluster.tiebreaker_disk.is_some()) =>
         {
             (Fault::LoneStart, format!("{} from when the tiebreaker answers (deadtime)", span(timing.deadtime)))

@@ -64,6 +64,7 @@ fn an_error_and_the_reason_of_the_chosen_group_are_shown_whole() {
     let text = "The disk has held up the failover, and nothing is started by it now: free or repair the disk of web2, then \
                 hearthd restarts itself.";
     let event = |id: u64, severity: &str| TimelineEvent {
+        run: None,
         id,
         wall_ms: 0,
         at_ns: 0,

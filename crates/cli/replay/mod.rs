@@ -1,5 +1,6 @@
 //! `hearth replay`: a recording run through the same controller, offline.
 
+pub(crate) mod confirmed;
 mod diff;
 mod load;
 mod step;
@@ -13,7 +14,7 @@ use crate::report::newest_recording;
 use crate::timeline::{Drawing, json_lines};
 use crate::trouble::{Exit, Trouble};
 use hearth_control::TimelineEvent;
-use hearth_controller::{Event, Output, Severity};
+use hearth_controller::{Event, Output};
 use hearth_recording::{Replay, Step};
 use jiff::civil::{DateTime, Time};
 use serde_json::json;
@@ -116,16 +117,18 @@ impl Telling<'_> {
         self.inputs += 1;
         let mut text = String::new();
         if !step.agrees && self.differs.is_none() {
-            if !options.json && !options.compare {
-                let mut page = Page::new(self.look);
-                page.line(
-                    Tone::Bad,
-                    &format!(
-                        "From here on, input {}, this version does not do what the node did: what follows need not have happened.",
-                        step.number
-                    ),
-                );
-                text.push_str(page.text());
+            let warning = format!(
+                "From here on, input {}, this version does not do what the node did: what follows need not have happened.",
+                step.number
+            );
+            match (options.compare, options.json) {
+                (true, _) => {}
+                (false, true) => eprintln!("{warning}"),
+                (false, false) => {
+                    let mut page = Page::new(self.look);
+                    page.line(Tone::Bad, &warning);
+                    text.push_str(page.text());
+                }
             }
             self.differs = Some(Step { outputs: step.outputs.clone(), input: step.input.clone(), ..*step });
         }
@@ -207,20 +210,6 @@ fn events(step: &Step) -> impl Iterator<Item = &Event> {
 }
 
 fn timeline(event: &Event, replay: &Replay<'_>) -> TimelineEvent {
-    let severity = match event.severity {
-        Severity::Debug => "debug",
-        Severity::Info => "info",
-        Severity::Warning => "warning",
-        Severity::Error => "error",
-    };
-    TimelineEvent {
-        id: event.id.0,
-        wall_ms: replay.wall_ms(event.at),
-        at_ns: event.at.0,
-        cause: event.cause.map(|cause| cause.0),
-        severity: severity.to_owned(),
-        name: event.name.clone(),
-        subject: event.subject.clone(),
-        text: event.text.clone(),
-    }
+    let run = replay.head().map(|head| head.incarnation.to_string());
+    TimelineEvent { run, wall_ms: replay.wall_ms(event.at), ..event.into() }
 }

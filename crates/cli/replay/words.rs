@@ -46,6 +46,8 @@ pub(crate) fn input(input: &Input) -> String {
             let sent = pulsed.steps.iter().filter(|step| matches!(step, PulseStep::Sent(_))).count();
             format!("at rest, heartbeats sent: {sent}, received: {}", pulsed.steps.len() - sent)
         }
+        Input::FenceTimeouts(advised) => format!("the fence agents ask for these timeouts: {advised:?}"),
+        Input::WallClock { .. } => "the wall clock was read".to_owned(),
         Input::Rhythm { .. } => "a peer beats now".to_owned(),
         Input::Listening(true) => "a medium is open".to_owned(),
         Input::Listening(false) => "no medium is open".to_owned(),

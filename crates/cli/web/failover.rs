@@ -136,6 +136,7 @@ mod tests {
 
     fn event(id: u64, ms: u64, cause: Option<u64>, name: &str, subject: &str) -> TimelineEvent {
         TimelineEvent {
+            run: None,
             id,
             wall_ms: 1_000_000 + ms,
             at_ns: ms * 1_000_000,

@@ -129,10 +129,13 @@ pub(crate) fn share_without_proof(cluster: &ClusterConfig) -> (Duration, u32) {
 
 fn share(cluster: &ClusterConfig, pill: Duration) -> (Duration, u32) {
     let fencing = &cluster.fencing;
-    let pairs = cluster.nodes.iter().flat_map(|user| cluster.nodes.iter().map(move |target| (user, target)));
-    let fence = pairs.map(|(user, target)| fencing.longest(user, target, pill)).max().unwrap_or_default();
-    let turns = if fencing.is_configured() && cluster.nodes.len() == 2 { 2 } else { 1 };
-    (fence.saturating_mul(turns), turns)
+    let pairs = || cluster.nodes.iter().flat_map(|user| cluster.nodes.iter().map(move |target| (user, target)));
+    let fence = pairs().map(|(user, target)| fencing.longest(user, target, pill)).max().unwrap_or_default();
+    if !fencing.is_configured() || cluster.nodes.len() != 2 {
+        return (fence, 1);
+    }
+    let turn = pairs().map(|(user, target)| fencing.turn(user, target, pill)).max().unwrap_or_default();
+    (turn.saturating_add(fence), 2)
 }
 
 /// How long a lost owner's groups wait at most: until it is silent long enough, for the other one's turn, and for every

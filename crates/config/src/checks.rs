@@ -234,6 +234,7 @@ fn times(file: &mut File, report: &mut Report) {
     }
     timing.warntime = given("warntime").unwrap_or(d / 2);
     timing.initdead = given("initdead").unwrap_or(INITDEAD.max(d));
+    timing.initdead_is_written = given("initdead").is_some();
     timing.deadping = given("deadping").unwrap_or(d);
     let (warntime, initdead, deadping) = (timing.warntime, timing.initdead, timing.deadping);
     if warntime >= d {

@@ -2,7 +2,7 @@
 
 use crate::budget::SLOTS;
 use crate::ha_cf::{File, WrittenDevice};
-use crate::report::{Report, error, warning};
+use crate::report::{Report, error, note, warning};
 use crate::{
     FenceKind, FileKind, SLOT_IO, SLOT_MARGIN, SLOT_NAME, SLOT_PATIENCE_MIN, TIEBREAKER_LEASE_MIN, slot_needs,
 };
@@ -10,7 +10,11 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::ops::Range;
+use core::time::Duration;
 use hearth_types::NodeName;
+
+/// How long a fence program may take by default, as in Pacemaker.
+const AGENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Takes the devices over, once the nodes are known, and says what is wrong with them.
 pub(crate) fn check(file: &mut File, report: &mut Report) {
@@ -44,6 +48,7 @@ pub(crate) fn check(file: &mut File, report: &mut Report) {
     file.cluster.tiebreaker_disk = None;
     let at = written.last().map(|device| (device.file, device.kind.clone()));
     file.cluster.fencing.devices = written.into_iter().map(|written| written.device).collect();
+    default_timeout(file, report);
     for gap in gaps(file).into_iter().filter(|_| named_well) {
         let (kind, span) = at.clone().unzip();
         let wrong = warning("not-covered", span, gap).label("the fence devices end here");
@@ -53,6 +58,22 @@ pub(crate) fn check(file: &mut File, report: &mut Report) {
         };
         report.push_of(kind.unwrap_or(FileKind::HaCf), wrong.help(way_out));
     }
+}
+
+/// Gives fence programs their default timeout, unless the files set one.
+fn default_timeout(file: &mut File, report: &mut Report) {
+    let fencing = &mut file.cluster.fencing;
+    if file.fence_timeout || file.stonith_timeout || fencing.devices.iter().all(|it| it.kind == FenceKind::Disk) {
+        return;
+    }
+    let Some((_, span)) = file.times.get("max_outage") else {
+        fencing.agent_timeout = Some(AGENT_TIMEOUT);
+        return;
+    };
+    // The deadtime is derived from the rest of `max_outage`, and must not depend on what a program reports on one node.
+    let title = format!("with `max_outage` the default fence timeout is {:?}, not {AGENT_TIMEOUT:?}", fencing.timeout);
+    report
+        .push(note("fence-timeout", span.clone(), title).help("if a device needs longer, write `timeout fence TIME`"));
 }
 
 fn names(file: &File, written: &WrittenDevice, report: &mut Report) {

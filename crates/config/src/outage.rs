@@ -90,6 +90,7 @@ mod tests {
             deadtime: zero,
             warntime: zero,
             initdead: zero,
+            initdead_is_written: false,
             deadping: zero,
             carrier_grace: zero,
             failure_timeout: None,

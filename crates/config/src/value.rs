@@ -11,7 +11,7 @@ use hearth_placement::Rules;
 use hearth_types::{FailurePolicy, NodeName, ResourceModel};
 use serde::{Deserialize, Serialize};
 
-pub use devices::{FenceDevice, FenceKind, FenceSettings, Fencing};
+pub use devices::{ActionTimeouts, FenceDevice, FenceKind, FenceSettings, Fencing};
 
 /// Everything that the files say, checked.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -157,6 +157,9 @@ pub struct Timing {
     pub warntime: Duration,
     /// Replaces deadtime from daemon start until a peer's first packet (R-MEM-8).
     pub initdead: Duration,
+    /// Whether ha.cf sets `initdead`. Only the default may end early, when a tiebreaker, witness or fence device answers.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub initdead_is_written: bool,
     /// Silence after which a ping node is dead.
     pub deadping: Duration,
     /// How long a carrier must be gone before the group moves (R-MEM-7). Default 50 ms.

@@ -80,3 +80,27 @@ fn crm_syntax_says_the_same() {
     assert_eq!(on_fail("cache:promoted"), Some(OnFail::Standby));
     assert_eq!(on_fail("systemd:nginx"), Some(OnFail::Stop));
 }
+
+/// Harm: a slow fence device is killed again and again; or a default overrides a written timeout, or slows every failover down.
+#[test]
+fn a_fence_device_gets_the_written_timeout_or_else_enough_time() {
+    // The limit of a command, the turn, and the promise of `hearth check` for both together, in seconds.
+    let times = |more: &str, crm: Option<&str>, advised: Option<u64>| {
+        let parsed = read(&format!("stonith_host * fence_bmc pcmk_host_list=alpha,beta {more}\n"), crm);
+        let mut cluster = parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.complaints)).cluster;
+        let advised = advised.map(|seconds| [("off".to_owned(), Duration::from_secs(seconds))].into());
+        cluster.fencing.advised.extend(advised.map(|timeouts| ("fence_bmc".to_owned(), timeouts)));
+        let fencing = &cluster.fencing;
+        let limit = fencing.time_for(&fencing.devices[0], hearth_types::FenceTask::Reboot);
+        let turn = fencing.turn(&"alpha".into(), &"beta".into(), Duration::ZERO);
+        [limit, turn, hearth_config::fence_share(&cluster).0].map(|time| time.as_secs())
+    };
+    assert_eq!(times("", None, None), [60, 20, 80]);
+    assert_eq!(times("", None, Some(5)), [60, 20, 80]);
+    assert_eq!(times("", None, Some(45)), [60, 45, 105]);
+    assert_eq!(times("", None, Some(160)), [160, 160, 320]);
+    assert_eq!(times("pcmk_reboot_timeout=9", None, Some(160)), [9, 9, 18]);
+    assert_eq!(times("\ntimeout fence 20", None, Some(160)), [20, 20, 40]);
+    assert_eq!(times("", Some("property stonith-timeout=7s\n"), Some(160)), [7, 7, 14]);
+    assert_eq!(times("\nmax_outage 50s", None, Some(160)), [20, 20, 40]);
+}

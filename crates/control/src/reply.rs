@@ -60,6 +60,9 @@ pub enum Reply {
 /// An event for people.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TimelineEvent {
+    /// The run of the daemon in which it happened: its incarnation. The runtime fills it in; an older daemon does not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub run: Option<String>,
     /// Its number within the incarnation.
     pub id: u64,
     /// Wall time, milliseconds since 1970, for display only.

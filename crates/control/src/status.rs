@@ -306,6 +306,9 @@ pub struct FailureView {
     pub count: u32,
     /// Wall time of the newest, milliseconds since 1970.
     pub wall_ms: u64,
+    /// The wall time that the cluster state holds for it, which the runtime moves into `wall_ms`.
+    #[serde(skip)]
+    pub reported_ms: Option<u64>,
     /// Milliseconds until it is forgotten if nothing fails again (`failure_timeout`); none: it counts until it is cleared.
     #[serde(default)]
     pub forgotten_in_ms: Option<u64>,

@@ -10,7 +10,7 @@ use hearth_cib::Record;
 use hearth_config::Config;
 use hearth_ledger::Ledger;
 use hearth_membership::Members;
-use hearth_types::{Admission, Incarnation, Index, NodeName, Timestamp};
+use hearth_types::{Admission, Incarnation, Index, NodeName, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -56,6 +56,12 @@ pub(crate) struct Cluster {
     /// The tiebreaker by which the daemon before knew the other one of two to go on alone.
     #[serde(default)]
     pub counted_before: Option<hearth_wire::Tiebreaker>,
+    /// The newest [`crate::Input::WallClock`]. No decision depends on it.
+    #[serde(default)]
+    pub boot_wall_ms: Option<u64>,
+    /// Wall time of the newest failure of each resource on this node, in milliseconds since 1970.
+    #[serde(default)]
+    pub failed_at: BTreeMap<ResourceId, u64>,
 }
 
 /// An orderly stop under way.

@@ -131,6 +131,8 @@ fn known(config: Config, ledger: Ledger, looked: Looked, now: Timestamp) -> Clus
         revoked: BTreeMap::new(),
         admissions: BTreeMap::new(),
         next_keepalive_at: now,
+        boot_wall_ms: None,
+        failed_at: BTreeMap::new(),
         said_pings: 0,
         shutdown: None,
         counted_before: None,

@@ -247,7 +247,7 @@ impl Machine {
     fn decide(&mut self, output: ExecutorOutput) -> bool {
         let entry = match output {
             ExecutorOutput::Report(OutgoingReport { number, resource, upto, what }) => {
-                Entry::Report(Report { node: ME.into(), incarnation: RUN, number, resource, upto, what })
+                Entry::Report(Report { node: ME.into(), incarnation: RUN, number, resource, upto, what, wall_ms: None })
             }
             ExecutorOutput::ProbesDone => Entry::Probed { node: ME.into(), incarnation: RUN },
             _ => return false,

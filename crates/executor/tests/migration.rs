@@ -18,7 +18,15 @@ fn peer_says(world: &mut World, what: ReportKind) {
     let node = &world.record.nodes[&NodeName::from(PEER)];
     let (number, incarnation) = (node.reported + 1, node.incarnation);
     let upto = AssignmentId(world.record.applied.0);
-    world.decide(Entry::Report(Report { node: PEER.into(), incarnation, number, resource: VM.into(), upto, what }));
+    world.decide(Entry::Report(Report {
+        node: PEER.into(),
+        incarnation,
+        number,
+        resource: VM.into(),
+        upto,
+        what,
+        wall_ms: None,
+    }));
     world.show();
 }
 

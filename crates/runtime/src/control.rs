@@ -348,15 +348,13 @@ fn permitted(credentials: &UCred) -> Option<Asker> {
 
 /// Wall times are the runtime's: the controller knows none. What carries no moment of its own is now.
 fn fill_in(reply: &mut Reply) {
-    let events = |events: &mut Vec<TimelineEvent>| {
-        for event in events {
-            event.wall_ms = clock::wall_ms(Timestamp(event.at_ns));
-        }
-    };
+    let events = |events: &mut Vec<TimelineEvent>| events.iter_mut().for_each(crate::history::stamp);
     match reply {
         Reply::Status { status } => {
             status.wall_ms = clock::wall_ms(clock::now());
-            status.failures.iter_mut().for_each(|failure| failure.wall_ms = of_boot(failure.wall_ms));
+            for failure in &mut status.failures {
+                failure.wall_ms = failure.reported_ms.unwrap_or_else(|| of_boot(failure.wall_ms));
+            }
             // Zero: it was before this run, and nobody knows when.
             if let Some(change) = status.last_change.as_mut().filter(|change| change.wall_ms > 0) {
                 change.wall_ms = of_boot(change.wall_ms);

@@ -4,6 +4,7 @@ use crate::clock;
 use crate::core_loop::Core;
 use crate::files::{self, System};
 use crate::gatekeeper::Gatekeeper;
+use crate::history::History;
 use crate::log::Log;
 use crate::main_thread::Main;
 use crate::media::Media;
@@ -118,6 +119,7 @@ pub fn run(config: Config, folders: Folders, node: Option<String>, version: &str
         tracing::warn!("{note}");
     }
     let ring = ring(&config).map_err(DaemonError::Configuration)?;
+    crate::storage::follow_wire_version(&config.cluster);
     let written_ago = written_ago(&folders.state);
     let (storage, found) = Storage::open(&folders.state)?;
     if let Some(damage) = &found.damage {
@@ -143,6 +145,7 @@ pub fn run(config: Config, folders: Folders, node: Option<String>, version: &str
         now: clock::now(),
         version: version.to_owned(),
     };
+    let history = History::start(&folders.state, start.incarnation).map_err(machine("no thread can be started"))?;
     let recorder = config.cluster.record.and_then(|size| record(&folders, size, &start));
     let controller = Controller::new(start).map_err(|error| match error {
         StartError::State(error) => DaemonError::State { folder: folders.state.display().to_string(), error },
@@ -175,7 +178,7 @@ pub fn run(config: Config, folders: Folders, node: Option<String>, version: &str
         .build()
         .map_err(machine("the runtime cannot be made"))?;
     let ended = runtime.block_on(async {
-        let main = Main::start(config, log, folders, (node, version), post, agent)
+        let main = Main::start(config, (log, history), folders, (node, version), post, agent)
             .map_err(machine("the network cannot be watched"))?;
         let (done, finished) = tokio::sync::oneshot::channel();
         std::thread::Builder::new()
@@ -225,6 +228,8 @@ fn store(mut storage: Storage, post: Post, realtime: Option<u8>) -> io::Result<m
     let (sender, receiver) = mpsc::channel::<Persist>();
     std::thread::Builder::new().name("storage".into()).stack_size(STACK).spawn(move || {
         urgent::here(realtime);
+        // Converts the files now if they have the wrong form. The next write reports an error.
+        let _ = storage.persist(None, &[]);
         while let Ok(first) = receiver.recv() {
             // All that waits is one write: a slow disk costs its time once, not once for each.
             let (tickets, all) = Persist::together(first, receiver.try_iter());

@@ -242,6 +242,15 @@ pub fn foreseen(fencing: &Fencing) -> Vec<String> {
         {
             lines.push(format!("{}: its program does not say what it can do: {why}", written.name));
         }
+        if let Some(advised) = fencing.advised.get(&written.name).and_then(|timeouts| timeouts.get("off")) {
+            let (name, allowed) = (&written.name, fencing.time_for(written, FenceTask::Reboot));
+            lines.push(match allowed < *advised {
+                true => {
+                    format!("{name}: its meta-data ask for {advised:?}, but the configured timeout is only {allowed:?}")
+                }
+                false => format!("{name}: its meta-data ask for {advised:?}; its timeout is {allowed:?}"),
+            });
+        }
         for target in written.targets.keys() {
             let agent = as_agent(written, target, Arc::default()).filter(|device| device.way == Way::Agent);
             let Some(mut device) = agent else { continue };

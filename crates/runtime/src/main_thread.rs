@@ -5,6 +5,7 @@ use crate::control::{self, Askers, ReloadAsked};
 use crate::daemon::{DaemonError, Folders, scripts};
 use crate::fences;
 use crate::files::System;
+use crate::history::History;
 use crate::later::{self, Answers};
 use crate::log::{EventLog, Log};
 use crate::messages::{News, Post, ToMain};
@@ -29,6 +30,8 @@ use tokio::task::JoinHandle;
 
 /// How long scripts of alerts may still take when everything else has ended.
 const LAST_WORDS: Duration = Duration::from_secs(2);
+/// A smaller change of the wall clock is not reported.
+const CLOCK_STEP_MS: u64 = 500;
 
 /// The main thread's share.
 pub(crate) struct Main {
@@ -47,6 +50,11 @@ pub(crate) struct Main {
     askers: Askers,
     answers: Answers,
     events: EventLog,
+    history: History,
+    /// The newest [`Input::WallClock`] that was sent.
+    boot_wall_ms: u64,
+    /// Reads the timeouts that fence agents ask for.
+    fence_timeouts: JoinHandle<()>,
     reloads: tokio::sync::mpsc::Receiver<ReloadAsked>,
     pings: JoinHandle<()>,
     /// Changes of the files, one after the other, each to be made or only to be tried.
@@ -56,7 +64,7 @@ pub(crate) struct Main {
 impl Main {
     pub(crate) fn start(
         config: Config,
-        log: Log,
+        (log, history): (Log, History),
         folders: Folders,
         (node, version): (Option<String>, &str),
         post: Post,
@@ -80,6 +88,7 @@ impl Main {
         let slots = Slots::new(post.clone(), config.cluster.local.clone());
         let claims = Claims::new(post.clone(), config.cluster.local.clone());
         let alerts = Alerts::new(version, &scripts(&config, &folders), post.clone());
+        let fence_timeouts = read_fence_timeouts(&config, &post);
         Ok(Main {
             alerts,
             config,
@@ -96,6 +105,9 @@ impl Main {
             answers: Answers::start(askers.clone()),
             askers,
             events: EventLog::new(),
+            history,
+            boot_wall_ms: 0,
+            fence_timeouts,
             reloads,
             pings,
             edits: VecDeque::new(),
@@ -118,6 +130,7 @@ impl Main {
             tokio::time::interval(sd_notify::watchdog_enabled().map_or(Duration::from_secs(3600), |span| span / 3));
         let (mut reason, mut reading) = (None, None);
         loop {
+            self.follow_wall_clock();
             if reading.is_none()
                 && let Some((id, edit, commit)) = self.edits.pop_front()
             {
@@ -132,7 +145,7 @@ impl Main {
                             ToMain::GivesUp(ips) => self.agent.give_up_soon(&ips),
                             ToMain::LastWords(what, done) => {
                                 tracing::error!("this machine resets itself now: {what} has not stopped");
-                                drop(done);
+                                self.history.sync(done);
                             }
                         }
                     },
@@ -143,6 +156,7 @@ impl Main {
                         self.askers.finish().await;
                         self.alerts.finish(LAST_WORDS).await;
                         self.agent.pass_on_the_last().await;
+                        self.history.finish();
                         return ended.map(|()| reason.unwrap_or_else(|| "stopped".into()));
                     }
                 },
@@ -159,6 +173,15 @@ impl Main {
                 () = self.events.left_out() => self.events.renew(),
                 () = self.network.next() => {}
             }
+        }
+    }
+
+    /// Reports the wall clock to the controller at the start, and whenever it has been set.
+    fn follow_wall_clock(&mut self) {
+        let boot_ms = crate::clock::wall_ms(hearth_types::Timestamp::ZERO);
+        if boot_ms.abs_diff(self.boot_wall_ms) > CLOCK_STEP_MS {
+            self.boot_wall_ms = boot_ms;
+            self.post.input(Input::WallClock { boot_ms });
         }
     }
 
@@ -196,6 +219,7 @@ impl Main {
                     tell_systemd(&[sd_notify::NotifyState::Stopping]);
                 }
                 self.events.write(&event);
+                self.history.append(&event);
                 if let Some(begins) = event.is_pause_of(&self.config.cluster.local) {
                     self.askers.paused(begins);
                 }
@@ -278,6 +302,9 @@ impl Main {
         crate::director::reload(&self.folders);
         let notes = std::mem::take(&mut fresh.notes);
         self.post.send(News::Reconfigured(Box::new(fresh.reloaded())));
+        crate::storage::follow_wire_version(&self.config.cluster);
+        self.fence_timeouts.abort();
+        self.fence_timeouts = read_fence_timeouts(&self.config, &self.post);
         let mut notes: Vec<String> = notes.split("\n\n").map(str::to_owned).collect();
         // The last one only counts them.
         notes.pop();
@@ -297,6 +324,16 @@ fn agents(
     let agents =
         Agents::new(scripts(config, folders), addresses.clone()).with_mounts(&config.resources, &config.mounts);
     (agents.telling(told), addresses.clone())
+}
+
+/// Asks the fence agents for their timeouts in the background, where those count.
+fn read_fence_timeouts(config: &Config, post: &Post) -> JoinHandle<()> {
+    let (fencing, post) = (config.cluster.fencing.clone(), post.clone());
+    tokio::spawn(async move {
+        if fencing.agent_timeout.is_some() {
+            post.input(Input::FenceTimeouts(crate::fence_timeouts::query(&fencing).await));
+        }
+    })
 }
 
 fn ping(config: &Config, post: &Post) -> JoinHandle<()> {

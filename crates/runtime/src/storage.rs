@@ -6,19 +6,23 @@
 //! one: a log of an older state is ignored, so a crash between the two writes loses nothing and repeats nothing.
 
 mod anew;
+mod sealing;
 
-use crate::control::hidden;
 use crate::vault;
 use atomic_write_file::AtomicWriteFile;
-use std::fs::{File, OpenOptions};
+use std::fs::{File, OpenOptions, Permissions};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 pub(crate) use anew::leaves;
+pub(crate) use sealing::follow_wire_version;
 
 const STATE: &str = "state";
 const LOG: &str = "log";
+/// Both files may hold passwords.
+const MODE: u32 = 0o600;
 /// Copies of damaged files that are kept.
 const ASIDE_MAX: u32 = 8;
 
@@ -68,6 +72,8 @@ pub struct Storage {
     directory: PathBuf,
     log: File,
     generation: u64,
+    /// Whether all of both files is encrypted, or none of it; `None` until they were checked.
+    sealed: Option<bool>,
     /// After a failed write nothing more is written: what is on disk then is not known.
     failed: Option<String>,
     _lock: nix::fcntl::Flock<File>,
@@ -95,8 +101,11 @@ impl Storage {
         };
         let path = directory.join(LOG);
         let log = OpenOptions::new().create(true).append(true).open(&path).map_err(at(&path))?;
+        // A file system without modes is no reason not to start.
+        let _ = log.set_permissions(Permissions::from_mode(MODE));
         log.set_len(whole as u64).map_err(at(&path))?;
-        let mut storage = Storage { directory: directory.to_owned(), log, generation, failed: None, _lock: lock };
+        let mut storage =
+            Storage { directory: directory.to_owned(), log, generation, sealed: None, failed: None, _lock: lock };
         if whole == 0 {
             storage.begin_log().map_err(at(&path))?;
         }
@@ -123,9 +132,14 @@ impl Storage {
         })
     }
 
-    /// Passwords stand in neither file as they are.
+    /// Encrypts what it writes where that is required.
     fn write(&mut self, state: Option<&str>, log: &[String]) -> io::Result<()> {
-        if !hidden::is_any() {
+        let required = sealing::required();
+        if let Some(sealed) = required.filter(|_| required != self.sealed) {
+            self.convert(sealed)?;
+        }
+        self.sealed = required;
+        if required != Some(true) {
             return self.write_as_it_is(state, log);
         }
         let close = |text: &str| vault::close(&self.directory, text);
@@ -137,10 +151,7 @@ impl Storage {
     fn write_as_it_is(&mut self, state: Option<&str>, log: &[String]) -> io::Result<()> {
         if let Some(state) = state {
             let generation = self.generation + 1;
-            let mut file = AtomicWriteFile::open(self.directory.join(STATE))?;
-            writeln!(file, "hearth-state {generation} {:08x}", crc(&[state.as_bytes()]))?;
-            file.write_all(state.as_bytes())?;
-            file.commit()?;
+            write_state(&self.directory, generation, state)?;
             self.generation = generation;
             self.log.set_len(0)?;
             self.begin_log()?;
@@ -162,6 +173,19 @@ impl Storage {
         self.log.write_all(&bytes)?;
         self.log.sync_data()
     }
+}
+
+fn write_state(directory: &Path, generation: u64, state: &str) -> io::Result<()> {
+    let head = format!("hearth-state {generation} {:08x}\n", crc(&[state.as_bytes()]));
+    replace(&directory.join(STATE), &[head.as_bytes(), state.as_bytes()])
+}
+
+/// Replaces a file atomically and durably.
+fn replace(path: &Path, parts: &[&[u8]]) -> io::Result<()> {
+    let mut file = AtomicWriteFile::open(path)?;
+    file.set_permissions(Permissions::from_mode(MODE))?;
+    parts.iter().try_for_each(|part| file.write_all(part))?;
+    file.commit()
 }
 
 /// What is in the folder, with the number of the state and how much of the log is whole; else what is damaged.
@@ -322,6 +346,7 @@ fn crc(parts: &[&[u8]]) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::control::hidden;
 
     fn lines(texts: &[&str]) -> Vec<String> {
         texts.iter().map(|text| (*text).to_owned()).collect()

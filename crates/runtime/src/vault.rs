@@ -114,6 +114,11 @@ pub(crate) fn close(folder: &Path, text: &str) -> io::Result<String> {
     Ok(TEXT.chars().chain(digits).collect())
 }
 
+/// Returns true if `text` is the result of [`close`], in this or the earlier form.
+pub(crate) fn is_sealed(text: &str) -> bool {
+    text.starts_with(TEXT) || text.starts_with(FORMER_TEXT)
+}
+
 /// The text that was written there; what was not sealed is as it is. None: it is damaged, or its key is another one, or gone.
 pub(crate) fn open(folder: &Path, text: String) -> Option<String> {
     let key = || std::fs::read(folder.join(KEY)).ok();

@@ -138,6 +138,7 @@ impl Layout {
                 deadtime: ms(500),
                 warntime: ms(250),
                 initdead: ms(1500),
+                initdead_is_written: false,
                 deadping: ms(500),
                 carrier_grace: ms(50),
                 failure_timeout: None,
@@ -274,7 +275,13 @@ impl Layout {
         let names = self.names.iter().enumerate().filter(|_| self.supplies != Supplies::One);
         let topology = names.map(|(number, name)| (name.clone(), levels(number))).collect();
         let devices = devices.into_iter().chain(self.shared_disk.then_some(disk)).collect();
-        Fencing { devices, timeout: self.fence_timeout, topology, starts_alone: self.starts_alone }
+        Fencing {
+            devices,
+            timeout: self.fence_timeout,
+            topology,
+            starts_alone: self.starts_alone,
+            ..Fencing::default()
+        }
     }
 
     /// The files of a machine in one variant.

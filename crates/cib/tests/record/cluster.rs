@@ -114,6 +114,7 @@ impl Cluster {
             number: known.reported + 1,
             resource: resource.into(),
             upto: AssignmentId(upto),
+            wall_ms: None,
             what,
         })
     }

@@ -38,6 +38,7 @@ fn report() -> impl Strategy<Value = Entry> {
             resource: RESOURCES[resource].into(),
             // How far behind the record the node was; put right when it is applied.
             upto: AssignmentId(back),
+            wall_ms: None,
             what,
         })
     })

@@ -416,7 +416,7 @@ impl Crm<'_> {
                 let title = "`timeout fence` of ha.cf says the same".to_owned();
                 self.refuse("two-timeouts", at, title, "remove one of the two");
             }
-            Some((value, _)) => self.file.cluster.fencing.timeout = value,
+            Some((value, _)) => (self.file.cluster.fencing.timeout, self.file.stonith_timeout) = (value, true),
             None => self.refuse("bad-time", at, format!("`{text}` is not a span of time"), "write 20s"),
         }
     }

@@ -62,6 +62,8 @@ pub(crate) struct File {
     pub(crate) disk: Option<Range<usize>>,
     /// `timeout fence` stands in the file.
     pub(crate) fence_timeout: bool,
+    /// Whether resources.crm sets `stonith-timeout`.
+    pub(crate) stonith_timeout: bool,
     /// Fence devices in their order.
     pub(crate) stonith: Vec<WrittenDevice>,
     port: u16,
@@ -163,6 +165,7 @@ fn blank(local: NodeName) -> File {
         deadtime: second * 2,
         warntime: second,
         initdead: second * 10,
+        initdead_is_written: false,
         deadping: second * 2,
         carrier_grace: second / 20,
         failure_timeout: None,
@@ -209,6 +212,7 @@ fn blank(local: NodeName) -> File {
         serial: Vec::new(),
         disk: None,
         fence_timeout: false,
+        stonith_timeout: false,
         stonith: Vec::new(),
         port: 694,
         baud: 19200,

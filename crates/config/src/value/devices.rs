@@ -7,13 +7,24 @@ use core::time::Duration;
 use hearth_types::{FenceTask, NodeName};
 use serde::{Deserialize, Serialize};
 
+/// Timeouts of a fence device by action: `off`, `reboot`, `on`, `status` or `monitor`.
+pub type ActionTimeouts = BTreeMap<String, Duration>;
+
 /// Devices that can turn machines off (STONITH), and how long one may take.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fencing {
     /// In the order of their lines, which is the order in which they are tried.
     pub devices: Vec<FenceDevice>,
-    /// `timeout fence`: the longest that one order to one device may take. Default 20 s.
+    /// `timeout fence`, by default 20 s: how long one command to one device is expected to take. It is also the limit, unless
+    /// `agent_timeout` allows more.
     pub timeout: Duration,
+    /// The limit for a fence program where the files set no timeout: 60 s. `None` where they set or imply one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub agent_timeout: Option<Duration>,
+    /// The timeouts that the programs' meta-data ask for, by device name. They count only together with `agent_timeout`. Parsing
+    /// leaves this empty, because a restarted daemon has no time to wait for the programs.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub advised: BTreeMap<String, ActionTimeouts>,
     /// `fencing_topology`: the levels for a machine, first choice first, each with the positions of devices that must all
     /// work. A machine that is not named there has all devices in their order, each alone.
     #[serde(default)]
@@ -28,6 +39,8 @@ impl Default for Fencing {
         Fencing {
             devices: Vec::new(),
             timeout: Duration::from_secs(20),
+            agent_timeout: None,
+            advised: BTreeMap::new(),
             topology: BTreeMap::new(),
             starts_alone: false,
         }
@@ -37,8 +50,9 @@ impl Default for Fencing {
 impl Fencing {
     /// Whether the devices, their order and their time are the same.
     pub fn has_devices_of(&self, other: &Fencing) -> bool {
-        let Fencing { devices, timeout, topology, starts_alone: _ } = self;
-        (devices, timeout, topology) == (&other.devices, &other.timeout, &other.topology)
+        let Fencing { devices, timeout, agent_timeout, advised: _, topology, starts_alone: _ } = self;
+        (devices, timeout, agent_timeout, topology)
+            == (&other.devices, &other.timeout, &other.agent_timeout, &other.topology)
     }
 
     /// Whether any device is configured: then no weaker permit is used (R-PAIR-1).
@@ -71,17 +85,43 @@ impl Fencing {
 
     /// How long that order to that device may take.
     pub fn time_for(&self, device: &FenceDevice, task: FenceTask) -> Duration {
-        device.settings.time_for(task).unwrap_or(self.timeout)
+        self.duration(device, task, self.agent_timeout)
+    }
+
+    /// Returns the device's own `pcmk_` timeout, or else the longest of `timeout`, `at_least` and what its meta-data ask for.
+    fn duration(&self, device: &FenceDevice, task: FenceTask, at_least: Option<Duration>) -> Duration {
+        let default = || {
+            if device.kind == FenceKind::Disk || self.agent_timeout.is_none() {
+                return self.timeout;
+            }
+            let advised = self.advised.get(&device.name).and_then(|advised| timeout_of(advised, task));
+            self.timeout.max(advised.max(at_least).unwrap_or_default())
+        };
+        timeout_of(&device.settings.timeouts, task).unwrap_or_else(default)
     }
 
     /// How long `user` takes at worst to turn `target` off, until it has tried every device one after the other. `pill`: how
     /// long the one on a shared disk may need until it proves something.
     pub fn longest(&self, user: &NodeName, target: &NodeName, pill: Duration) -> Duration {
+        self.total(user, target, pill, self.agent_timeout)
+    }
+
+    /// Returns how long `target` lets `user` go first in a pair (R-PAIR-2). Unlike [`Fencing::longest`] it leaves out `agent_timeout`:
+    /// every failover from a dead owner waits this long, and a device cuts the power well before a slow reboot is confirmed.
+    pub fn turn(&self, user: &NodeName, target: &NodeName, pill: Duration) -> Duration {
+        self.total(user, target, pill, None)
+    }
+
+    fn total(&self, user: &NodeName, target: &NodeName, pill: Duration, at_least: Option<Duration>) -> Duration {
         let longest = |position: usize| {
             let device = self.devices.get(position)?;
             Some(match device.kind {
                 FenceKind::Disk => self.timeout.max(pill),
-                _ => self.time_for(device, FenceTask::Off).max(self.time_for(device, FenceTask::Reboot)),
+                _ => self.duration(device, FenceTask::Off, at_least).max(self.duration(
+                    device,
+                    FenceTask::Reboot,
+                    at_least,
+                )),
             })
         };
         let tried = self.levels(user, target).into_iter().flatten().filter_map(longest);
@@ -153,7 +193,7 @@ pub struct FenceSettings {
     /// What the program is told for an action (`pcmk_monitor_action`) where that is another word.
     pub words: BTreeMap<String, String>,
     /// How long an action may take (`pcmk_off_timeout`); one that is not named: `timeout fence`.
-    pub timeouts: BTreeMap<String, Duration>,
+    pub timeouts: ActionTimeouts,
     /// How often an action that fails is tried within its time (`pcmk_reboot_retries`); one that is not named: once.
     pub tries: BTreeMap<String, u32>,
 }
@@ -163,17 +203,17 @@ impl FenceSettings {
     pub fn is_usual(&self) -> bool {
         *self == FenceSettings::default()
     }
+}
 
-    fn time_for(&self, task: FenceTask) -> Option<Duration> {
-        let of = |action: &str| self.timeouts.get(action).copied();
-        match task {
-            // What is left off was to be rebooted, by the words of Pacemaker, and the other way round.
-            FenceTask::Off => of("off").or_else(|| of("reboot")),
-            FenceTask::Reboot => of("reboot").or_else(|| of("off")),
-            FenceTask::On => of("on"),
-            FenceTask::Check => of("monitor"),
-            FenceTask::Status => of("status"),
-        }
+fn timeout_of(timeouts: &ActionTimeouts, task: FenceTask) -> Option<Duration> {
+    let of = |action: &str| timeouts.get(action).copied();
+    match task {
+        // What is left off was to be rebooted, by the words of Pacemaker, and the other way round.
+        FenceTask::Off => of("off").or_else(|| of("reboot")),
+        FenceTask::Reboot => of("reboot").or_else(|| of("off")),
+        FenceTask::On => of("on"),
+        FenceTask::Check => of("monitor"),
+        FenceTask::Status => of("status"),
     }
 }
 

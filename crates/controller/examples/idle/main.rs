@@ -269,6 +269,7 @@ fn config(local: usize, count: usize) -> Config {
                 deadtime: ms(2000),
                 warntime: ms(1000),
                 initdead: ms(4000),
+                initdead_is_written: false,
                 deadping: ms(2000),
                 carrier_grace: ms(50),
                 failure_timeout: None,

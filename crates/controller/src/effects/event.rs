@@ -1,5 +1,6 @@
 //! What happened, in the past tense, with its cause: the one source of log, timeline and `hearth why`.
 
+use hearth_control::TimelineEvent;
 use hearth_types::{NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -70,5 +71,28 @@ impl Event {
     /// Whether it tells how the disk is: that cannot wait until the disk has written.
     pub(crate) fn is_of_disk(&self) -> bool {
         [DISK_FAILED, DISK_SLOW, DISK_WELL].contains(&self.name.as_str())
+    }
+}
+
+/// Leaves `run` and `wall_ms` for the caller to fill in.
+impl From<&Event> for TimelineEvent {
+    fn from(event: &Event) -> TimelineEvent {
+        let severity = match event.severity {
+            Severity::Debug => "debug",
+            Severity::Info => "info",
+            Severity::Warning => "warning",
+            Severity::Error => "error",
+        };
+        TimelineEvent {
+            run: None,
+            id: event.id.0,
+            wall_ms: 0,
+            at_ns: event.at.0,
+            cause: event.cause.map(|cause| cause.0),
+            severity: severity.to_owned(),
+            name: event.name.clone(),
+            subject: event.subject.clone(),
+            text: event.text.clone(),
+        }
     }
 }

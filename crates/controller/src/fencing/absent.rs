@@ -40,6 +40,10 @@ impl Fencing {
     /// Asks the first level of devices of each: all of them must call it off, for it may have two supplies.
     pub(super) fn ask_for_absent(&mut self, cluster: &Cluster, lease: &Lease, now: Timestamp, out: &mut Vec<Output>) {
         let (members, deadtime) = (&cluster.members, cluster.config.cluster.timing.deadtime);
+        if cluster.config.cluster.timing.initdead_is_written && now < members.boot_ends() {
+            // After a power failure, a node that is still off may be about to switch on.
+            return;
+        }
         // A node that needs the answer to start asks until it has one: the device may come up later than this machine.
         let is_ordered = |wanted: &Wanted| wanted.fence.is_running() || wanted.fence.confirmed().is_some();
         let needs_it = self.asks_to_start_alone(cluster, lease) && !self.fences.values().any(is_ordered);

@@ -144,7 +144,7 @@ impl Watchdog {
     pub(super) fn fencing_delay(&self, cluster: &Cluster, now: Timestamp, peer: &NodeName) -> Duration {
         let fencing = &cluster.config.cluster.fencing;
         // At worst every device of it takes its time, and it notices the loss a deadtime later.
-        let worst = fencing.longest(peer, &cluster.local, self.pill_proves_after(cluster));
+        let worst = fencing.turn(peer, &cluster.local, self.pill_proves_after(cluster));
         if worst.is_zero() {
             return Duration::ZERO;
         }

@@ -181,6 +181,8 @@ impl Node {
                     self.fencing.take_fence(&self.cluster, &mut self.fx, now, id, result, took);
                 }
             }
+            Input::FenceTimeouts(advised) => self.cluster.config.cluster.fencing.advised = advised,
+            Input::WallClock { boot_ms } => self.cluster.boot_wall_ms = Some(boot_ms),
             Input::AlertFinished { id, result, took } => self.fx.take_alert(now, id, result, took),
             Input::WireAnswered { resource, hardware } => {
                 self.heed_answer(now, &resource, &hardware);

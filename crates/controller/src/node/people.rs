@@ -6,7 +6,7 @@ use crate::admin::{KNOWN_WITHIN, Moves, changeable, maintenance};
 use crate::effects::refused;
 use crate::node::Node;
 use crate::peers::node_list::{founders, member_params};
-use crate::requests::{Early, Wish, timeline_event};
+use crate::requests::{Early, Wish};
 use crate::resources::node_attributes;
 use hearth_config::{Config, ListChange};
 use hearth_control::{Reply, Request, Which};
@@ -32,7 +32,7 @@ impl Node {
             Request::Timeline { last, subject, follow } => {
                 let subject = subject.map(|name| self.cluster.subject_named(&self.fx, name));
                 let events = self.fx.events.select(subject.as_deref(), last);
-                let events = events.iter().map(timeline_event).collect();
+                let events = events.iter().map(Into::into).collect();
                 let dropped = self.fx.events.dropped();
                 self.fx.reply(token, Reply::Timeline { events, dropped }, follow);
                 if follow {
@@ -227,6 +227,8 @@ impl Node {
         self.cluster.digest = digest;
         let gone = self.cluster.gone_addresses(&config.cluster.nodes);
         let before = std::mem::replace(&mut self.cluster.config, config);
+        // Until the agents of the new files have answered.
+        self.cluster.config.cluster.fencing.advised = before.cluster.fencing.advised.clone();
         self.cluster.members.reconfigure(member_params(&self.cluster.config, self.cluster.incarnation));
         self.cluster.ledger.reconfigure(founders(&self.cluster.config), self.cluster.digest.0);
         self.cluster.next_keepalive_at = now;

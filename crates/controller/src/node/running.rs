@@ -102,6 +102,7 @@ impl Node {
                 if self.cluster.note_spent(&report) {
                     self.drain_ledger(now);
                 }
+                self.cluster.note_failure_time(now, &report);
                 let entry = self.cluster.as_entry(&report);
                 self.agreement.submit(&mut self.cluster, vec![entry]);
             }

@@ -5,9 +5,9 @@ use hearth_types::Timestamp;
 
 impl Cluster {
     /// A witness or a tiebreaker that answers shows that the network is up. Where a device turns machines off nobody is
-    /// hastened: one that only takes longer to boot would be turned off.
+    /// hastened: one that only takes longer to boot would be turned off. A written `initdead` is always waited for.
     pub(crate) fn note_who_answers(&mut self, now: Timestamp, disk_answers: bool) {
-        if self.config.cluster.fencing.is_configured() {
+        if self.config.cluster.fencing.is_configured() || self.config.cluster.timing.initdead_is_written {
             return self.members.answered(now, false);
         }
         let lease = self.config.cluster.timing.lease();

@@ -3,7 +3,7 @@
 use crate::admin::maintenance;
 use crate::cluster::Cluster;
 use crate::fencing::Fencing;
-use crate::requests::{names, timeline_event};
+use crate::requests::names;
 use crate::resources::Resources;
 use crate::view::View;
 use hearth_cib::{Assignment, MemberState, Record, ResourceState};
@@ -216,7 +216,7 @@ impl View<'_> {
         }
         let mut subjects: Vec<&str> = vec![group.id.as_str()];
         subjects.extend(group.resources.iter().map(|it| it.id.as_str()));
-        let history = self.fx.events.chain(&subjects).iter().map(timeline_event).collect();
+        let history = self.fx.events.chain(&subjects).iter().map(Into::into).collect();
         Why { subject: name.to_owned(), answer, nodes, history }
     }
 }

@@ -164,6 +164,7 @@ impl View<'_> {
                 message: failure.message.clone(),
                 count: failure.count,
                 wall_ms: times.map_or(now, |(at, _)| at).0 / 1_000_000,
+                reported_ms: failure.wall_ms,
                 forgotten_in_ms: ends_at.map(|at| at.since(now).as_millis() as u64),
             }
         };

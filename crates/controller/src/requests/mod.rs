@@ -3,11 +3,11 @@
 pub(crate) mod names;
 mod outcomes;
 
+use crate::Severity;
 use crate::agreement::{Agreement, REPEAT};
 use crate::cluster::Cluster;
 use crate::effects::{Effects, refused};
 use crate::requests::outcomes::Outcomes;
-use crate::{Event, Severity};
 use hearth_cib::{Entry, RequestId};
 use hearth_control::{Reply, TimelineEvent, Which};
 use hearth_types::{GroupId, GroupSpec, Index, NodeName, Timestamp};
@@ -234,7 +234,7 @@ impl Requests {
         for follower in self.followers.iter_mut().filter(|follower| follower.told != newest) {
             let told = std::mem::replace(&mut follower.told, newest);
             let events: Vec<TimelineEvent> =
-                fx.events.since(follower.subject.as_deref(), told).map(timeline_event).collect();
+                fx.events.since(follower.subject.as_deref(), told).map(Into::into).collect();
             if !events.is_empty() {
                 let dropped = fx.events.dropped();
                 fx.reply(follower.token, Reply::Timeline { events, dropped }, true);
@@ -291,24 +291,5 @@ impl Goal {
             Goal::Home => group.is_some_and(|group| group.preferred.first() == Some(node)),
             Goal::Applied | Goal::Off(_) | Goal::Released(_) | Goal::Said(_) => true,
         }
-    }
-}
-
-pub(crate) fn timeline_event(event: &Event) -> TimelineEvent {
-    let severity = match event.severity {
-        Severity::Debug => "debug",
-        Severity::Info => "info",
-        Severity::Warning => "warning",
-        Severity::Error => "error",
-    };
-    TimelineEvent {
-        id: event.id.0,
-        wall_ms: 0,
-        at_ns: event.at.0,
-        cause: event.cause.map(|cause| cause.0),
-        severity: severity.to_owned(),
-        name: event.name.clone(),
-        subject: event.subject.clone(),
-        text: event.text.clone(),
     }
 }

@@ -350,6 +350,7 @@ impl World {
                 resource: report.resource,
                 upto: report.upto,
                 what: report.what,
+                wall_ms: None,
             }));
         }
         self.show();

@@ -11,7 +11,7 @@ use hearth_wire::{Message, RefusalKind, Segment};
 use proptest::prelude::*;
 use std::time::Duration;
 
-const KINDS: usize = 36;
+const KINDS: usize = 38;
 
 /// The place of each kind in [`kinds`]; a new one has to be added to both.
 fn place(input: &Input) -> usize {
@@ -53,6 +53,8 @@ fn place(input: &Input) -> usize {
         Input::Planned { .. } => 34,
         Input::Repeated { .. } => 35,
         Input::Pulsed(_) => 36,
+        Input::FenceTimeouts(_) => 37,
+        Input::WallClock { .. } => 38,
     }
 }
 
@@ -167,6 +169,8 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
             ticked_at: flag.then_some(Timestamp(number)),
             ..Pulsed::default()
         }),
+        Input::FenceTimeouts([(text.clone(), [("off".to_owned(), Duration::from_nanos(number))].into())].into()),
+        Input::WallClock { boot_ms: number },
     ]
 }
 

@@ -422,6 +422,7 @@ mod tests {
                 message: String::new(),
                 count: 1,
                 wall_ms: status.wall_ms - ago_ms,
+                reported_ms: None,
                 forgotten_in_ms: None,
             }];
         };

@@ -48,6 +48,7 @@ impl News {
         let now = clock::now();
         self.kept.push_back(TimelineEvent {
             // Not of the daemon's own counting.
+            run: None,
             id: 0,
             wall_ms: clock::wall_us(now) / 1000,
             at_ns: now.0,

@@ -250,7 +250,7 @@ impl Story {
     fn say(&mut self, node: NodeName, resource: ResourceId, what: ReportKind) {
         let known = &self.record.nodes[&node];
         let (incarnation, number, upto) = (known.incarnation, known.reported + 1, AssignmentId(self.record.applied.0));
-        self.decide(Entry::Report(Report { node, incarnation, number, resource, upto, what }));
+        self.decide(Entry::Report(Report { node, incarnation, number, resource, upto, what, wall_ms: None }));
     }
 
     /// Every living node does what the record wants of it, and it goes well.
