@@ -56,6 +56,12 @@ impl Agents {
         Agents { lives: Some(Lives::new(told)), ..self }
     }
 
+    /// Takes over the process watches of the agents that these replace. A watch runs until its service stops, so a second set
+    /// of watches would hold a task and descriptors for every reload.
+    pub fn with_watches_of(self, previous: &Agents) -> Agents {
+        Agents { lives: previous.lives.clone(), ..self }
+    }
+
     /// Does one operation. Always returns: at `request.timeout`, plus for a script that must be ended its grace, plus for
     /// a stop the stages of R-TAKE-8 ([`script::LONGEST_AFTERMATH`]).
     ///

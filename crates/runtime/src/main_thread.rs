@@ -300,6 +300,8 @@ impl Main {
         self.network.look_for_scripts(&fresh.config, System::new(&self.folders.config));
         self.config = fresh.config.clone();
         crate::director::reload(&self.folders);
+        let tasks = tokio::runtime::Handle::current().metrics().num_alive_tasks();
+        tracing::debug!(tasks, "asynchronous tasks after the reload");
         let notes = std::mem::take(&mut fresh.notes);
         self.post.send(News::Reconfigured(Box::new(fresh.reloaded())));
         crate::storage::follow_wire_version(&self.config.cluster);

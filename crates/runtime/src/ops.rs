@@ -37,7 +37,7 @@ impl Ops {
 
     /// What starts from now on uses these; what runs ends with those that it began with.
     pub(crate) fn use_agents(&mut self, (agents, _): (Agents, Arc<AddressAgent>)) {
-        self.agents = Arc::new(agents);
+        self.agents = Arc::new(agents.with_watches_of(&self.agents));
         self.rounds.use_agents(self.agents.clone());
     }
 

@@ -7,6 +7,7 @@
 mod alerts;
 mod disk;
 mod interfaces;
+mod leaks;
 mod machine;
 mod roles;
 mod running;
@@ -35,6 +36,7 @@ const TESTS: &[Test] = &[
     ("a_reload_takes_effect_or_is_refused_whole", running::reload),
     ("a_reload_changes_log_environment_and_priority", running::reload_of_what_surrounds),
     ("a_reload_changes_media_and_puts_the_gate_up", running::reload_of_media_and_gate),
+    ("a_thousand_reloads_leak_nothing", leaks::thousand_reloads),
     ("systemd_is_told_of_start_life_and_stop", running::told_to_systemd),
     ("the_daemon_stays_small", running::small),
     ("r_lease_8_the_gate_stands_on_new_interfaces", interfaces::gate_on_new_interfaces),
