@@ -27,6 +27,8 @@ const PERIOD: u64 = 2_000_000;
 /// Runs that may be repeated because this machine stalled.
 const REPEATS: usize = 3;
 
+/// keepalive of all tests.
+const KEEPALIVE: u64 = ms(50);
 /// deadtime of all tests.
 pub const DEADTIME: u64 = ms(500);
 /// lease of all tests.
@@ -235,10 +237,18 @@ impl Bench {
             from,
             gap: felt.gap,
             felt,
-            stalled: self.stalls.total(from, to),
+            stalled: self.time_lost(from, to),
             worst_stall: self.stalls.worst(from, to),
             owners,
         }
+    }
+
+    /// Returns the nanoseconds by which stalls of this machine may have delayed the cluster. A stall that outlasts a lease costs
+    /// more than its own length: afterwards every node listens for another deadtime before it acts (R-MEM-5).
+    fn time_lost(&self, from: u64, to: u64) -> u64 {
+        // A daemon measures the pause from its last wake-up, which can be a keepalive before the stall.
+        let outlasts_lease = self.stalls.worst(from.saturating_sub(DEADTIME), to) + KEEPALIVE > LEASE;
+        self.stalls.total(from, to) + if outlasts_lease { DEADTIME } else { 0 }
     }
 
     /// Judges a sample against bounds for the client's gap and for two owners; true if it says nothing. A broken bound
