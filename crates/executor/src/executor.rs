@@ -7,7 +7,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use hearth_cib::{MemberState, Record};
 use hearth_types::{
-    Admission, AssignmentId, EpochName, FailurePolicy, GroupId, Incarnation, NodeName, OpAction, ResourceId,
+    Admission, AssignmentId, EpochName, FailurePolicy, GroupId, Incarnation, NodeName, OpAction, OpId, ResourceId,
     ResourceSpec, Timestamp,
 };
 use serde::{Deserialize, Serialize};
@@ -61,6 +61,9 @@ pub struct Executor {
     /// Resources that were forgotten with the newest record.
     #[serde(skip)]
     pub(crate) gone: Vec<ResourceId>,
+    /// The operations whose recurring monitors the driver still runs for those resources.
+    #[serde(skip)]
+    obsolete_monitors: BTreeSet<OpId>,
     #[serde(skip)]
     pub(crate) looks: u64,
 }
@@ -93,6 +96,7 @@ impl Executor {
             running: Arc::default(),
             index: Index::default(),
             gone: Vec::new(),
+            obsolete_monitors: BTreeSet::new(),
             looks: 0,
         }
     }
@@ -161,6 +165,7 @@ impl Executor {
         self.due = self.first_due();
         self.note_running(kept, &looked_at);
         self.gone.clear();
+        out.extend(core::mem::take(&mut self.obsolete_monitors).into_iter().map(ExecutorOutput::CancelOp));
     }
 
     /// Keeps the set of addresses that answer true, of which only these can have changed, unless all have.
@@ -290,8 +295,14 @@ impl Executor {
             }
         }
         let gone = self.resources.iter().filter(|(id, it)| !self.stays(record, id, it));
-        self.gone = gone.map(|(id, _)| id.clone()).collect();
-        self.gone.iter().for_each(|id| drop(self.resources.remove(id)));
+        let gone: Vec<ResourceId> = gone.map(|(id, _)| id.clone()).collect();
+        gone.iter().for_each(|id| self.remove(id));
+    }
+
+    /// Removes a resource and ends its recurring monitor, which the driver would otherwise run until the daemon stops.
+    pub(crate) fn remove(&mut self, id: &ResourceId) {
+        self.obsolete_monitors.extend(self.resources.remove(id).and_then(|it| it.watched));
+        self.gone.push(id.clone());
     }
 
     pub(crate) fn known(&mut self, spec: &ResourceSpec, group: &GroupId) -> &mut Local {

@@ -200,9 +200,8 @@ impl Executor {
         let Some(it) = self.resources.get(id) else { return };
         if !self.stays(record, id, it) {
             let group = it.group.clone();
-            self.resources.remove(id);
+            self.remove(id);
             self.index.take_out(id, &group);
-            self.gone.push(id.clone());
         }
     }
 

@@ -75,6 +75,25 @@ fn what_the_driver_watches_is_looked_at_in_maintenance_too() {
     assert_eq!((world.cancelled.len(), world.under_way()), (1, Vec::new()), "who watches it goes on");
 }
 
+/// Harm: the script of every resource that was ever configured keeps being run, and each reload makes the node slower.
+#[test]
+fn the_recurring_monitor_of_a_removed_resource_ends() {
+    for was_running in [false, true] {
+        let mut world = World::ready(&["web"]);
+        world.watches = true;
+        world.pass(Duration::from_secs(61));
+        world.run();
+        if was_running {
+            world.assign("web");
+            world.run();
+        }
+        assert_eq!(world.cancelled.len(), 0);
+        world.configure(&[]);
+        world.run();
+        assert_eq!((world.cancelled.len(), world.running_ids()), (1, Vec::new()), "was running: {was_running}");
+    }
+}
+
 #[test]
 fn status_of_a_standby_that_hangs_delays_a_takeover() {
     let mut world = World::ready(&["web"]);

@@ -26,6 +26,12 @@ type Known = Result<Arc<Manual>, String>;
 pub(crate) struct Manuals(Arc<Mutex<BTreeMap<PathBuf, Known>>>);
 
 impl Manuals {
+    /// Drops the meta-data of programs that none of these devices uses.
+    pub(crate) fn retain(&self, devices: &[FenceDevice]) {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        known.retain(|program, _| devices.iter().any(|device| Path::new(&device.program) == program));
+    }
+
     async fn of(&self, program: &Path, task: FenceTask) -> Known {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(program).cloned();
         // Whether this machine has to be let in, is worth asking again.
@@ -61,6 +67,12 @@ pub(crate) struct Joining {
 }
 
 impl Joining {
+    /// Drops the results of earlier commands to devices other than these.
+    pub(crate) fn retain(&self, devices: &[FenceDevice]) {
+        let mut orders = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
+        orders.retain(|(name, _), _| devices.iter().any(|device| device.name == *name));
+    }
+
     /// Returns when no device is letting this machine in any more.
     pub(crate) async fn over(&self) {
         // Fails only where the sender is gone, which is held here.

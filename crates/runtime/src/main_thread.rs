@@ -295,6 +295,8 @@ impl Main {
         self.log.switch(std::mem::take(&mut fresh.log));
         self.ops.use_agents(agents(&fresh.config, &self.folders, &self.agent, &self.post));
         self.alerts.reconfigure(&fresh.config.cluster.alerts, &scripts(&fresh.config, &self.folders));
+        self.manuals.retain(&fresh.config.cluster.fencing.devices);
+        self.ops.joining().retain(&fresh.config.cluster.fencing.devices);
         self.pings.abort();
         self.pings = ping(&fresh.config, &self.post);
         self.network.look_for_scripts(&fresh.config, System::new(&self.folders.config));
