@@ -78,3 +78,20 @@ fn the_plan_names_a_member_that_stops() {
     let (code, said) = configure(folder.path(), &daemon.socket(), &["diff", new.to_str().unwrap()]);
     assert!(code == Some(0) && said.contains("1. stop web on h1\n"), "{code:?}: {said}");
 }
+
+/// Harm: a service is restarted with the password `***`, and the real one is gone from all nodes.
+#[test]
+fn the_output_of_show_loads_without_a_change() {
+    let crm = "primitive web lsb:webserver meta note=https://app:hush@db/\nnode h1 attributes token='hush hush'\n";
+    let folder = folder_with(crm);
+    let (nobody, file) = (Path::new("/nonexistent"), folder.path().join("shown.crm"));
+    let load = |text: &str| {
+        std::fs::write(&file, text).unwrap();
+        configure(folder.path(), nobody, &["load", "--yes", file.to_str().unwrap()])
+    };
+    let (_, shown) = configure(folder.path(), nobody, &["show"]);
+    assert!(!shown.contains("hush"), "{shown}");
+    assert_eq!(load(&shown), (Some(0), "nothing differs: nothing was changed\n".into()));
+    let (code, output) = load(&shown.replace("node h1", "node h2"));
+    assert!(code == Some(6) && output.contains("shown.crm:2:20: `token` of node h2 is masked"), "{code:?}: {output}");
+}

@@ -1,6 +1,7 @@
 //! `hearth configure load`, `edit` and `diff`: a changed text is checked, told with what it will do, and given to all nodes at
 //! once. Who was slower than somebody else has only the own change put into the other's text.
 
+use super::masks::{masked, restored};
 use super::merge::{Difference, How, differences, merged};
 use super::plan::Plan;
 use super::text::{Key, lines_of, updated, with};
@@ -129,8 +130,8 @@ pub(super) fn edit(socket: &Path, ids: &[String], how: &ChangeOptions) -> Result
         let gone = gone.into_iter().filter(|(key, _)| !kept.iter().any(|(known, _)| known == key)).collect();
         updated(&with(&old, gone, &[]), &edited)
     };
-    let change = Change { socket, directory: &how.directory, name: "resources.crm".to_owned(), old, new };
-    let made = change.make(how.yes, true);
+    let mut change = Change { socket, directory: &how.directory, name: "resources.crm".to_owned(), old, new };
+    let made = change.restore_masks().and_then(|()| change.make(how.yes, true));
     if made.is_err() && is_other {
         // Else an hour's work is gone for one wrong letter.
         let update = if ids.is_empty() { "" } else { "--update " };
@@ -155,7 +156,7 @@ fn edited(text: &str) -> Result<(String, PathBuf), Trouble> {
     let mut shell = std::process::Command::new("/bin/sh");
     shell.arg("-c").arg(format!("{} \"$1\"", editor.to_string_lossy())).arg("sh").arg(&path);
     let ended = shell.status();
-    let edited = std::fs::read_to_string(&path);
+    let edited = std::fs::read(&path).and_then(|bytes| files::letters(&bytes).map_err(std::io::Error::other));
     if !ended.as_ref().is_ok_and(|ended| ended.success()) {
         let _ = std::fs::remove_file(&path);
         ended.map_err(failed)?;
@@ -179,6 +180,7 @@ impl<'a> Change<'a> {
     ) -> Result<Change<'a>, Trouble> {
         let old = read(directory)?.crm.unwrap_or_default();
         let mut change = Change { socket, directory, name, old, new: text };
+        change.restore_masks()?;
         if update {
             // Wrong lines are named as they stand in the file, as far as they are wrong by themselves.
             change.refuse_syntax()?;
@@ -186,6 +188,23 @@ impl<'a> Change<'a> {
             change.name = "resources.crm with it".to_owned();
         }
         Ok(change)
+    }
+
+    /// Puts the current values in place of the masks that `hearth configure show` printed.
+    fn restore_masks(&mut self) -> Result<(), Trouble> {
+        self.new = restored(&self.new, &self.old).map_err(|unknown| {
+            let places = hearth_placement::Places::new(&self.new);
+            for mask in &unknown {
+                let title = format!(
+                    "`{}` of {} is masked with stars, and resources.crm has no matching value to keep",
+                    mask.parameter, mask.object
+                );
+                let help = "replace the stars with the real value, or use `hearth configure edit`, which masks nothing";
+                self.complain(places.of(mask.offset), &title, help);
+            }
+            self.refused(unknown.len())
+        })?;
+        Ok(())
     }
 
     fn sources(&self) -> Result<Sources, Trouble> {
@@ -331,8 +350,8 @@ impl<'a> Change<'a> {
         let merged = merged(&self.old, &self.new, &theirs).map_err(|keys| {
             let mut text = format!("{CHANGED}, in the same place: nothing of yours was changed");
             for key in &keys {
-                text.push_str(&format!("\ntheirs: {}", lines_of(&theirs, key).trim_end()));
-                text.push_str(&format!("\nyours:  {}", lines_of(&self.new, key).trim_end()));
+                text.push_str(&format!("\ntheirs: {}", masked(&lines_of(&theirs, key)).trim_end()));
+                text.push_str(&format!("\nyours:  {}", masked(&lines_of(&self.new, key)).trim_end()));
             }
             Trouble::new(Exit::False, text).help("put yours into theirs, and load that")
         })?;

@@ -2,6 +2,7 @@
 
 mod change;
 mod haresources;
+mod masks;
 mod merge;
 mod plan;
 mod text;
@@ -11,14 +12,13 @@ pub(crate) use plan::Before;
 use crate::page::write_out;
 use crate::trouble::{Exit, Trouble};
 use clap::{Args, Subcommand};
-use hearth_config::{FileKind, masked};
 use hearth_runtime::files;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigureCommand {
-    /// Print resources.crm, all of it or some definitions; passwords are stars
+    /// Print resources.crm, all of it or some definitions; passwords are masked, and `load` keeps them
     Show {
         /// Directory of ha.cf
         #[arg(long, short, value_name = "DIR", default_value = "/etc/ha.d")]
@@ -140,13 +140,7 @@ pub(crate) fn written(directory: &Path) -> Result<String, Trouble> {
 }
 
 fn show(directory: &Path, ids: &[String]) -> Result<Exit, Trouble> {
-    let text = written(directory)?;
-    // Of what runs the parameters are wanted, of a fence device its passwords are not.
-    let shown = |definition: String| match definition.contains("stonith:") {
-        true => masked(FileKind::Crm, &definition),
-        false => without_secrets(&definition),
-    };
-    let text: String = definitions(&text).into_iter().map(shown).collect();
+    let text = masks::masked(&written(directory)?);
     if ids.is_empty() {
         write_out(&text)?;
         return Ok(Exit::Done);
@@ -161,24 +155,6 @@ fn show(directory: &Path, ids: &[String]) -> Result<Exit, Trouble> {
     }
     write_out(&found)?;
     Ok(Exit::Done)
-}
-
-/// Stars in place of values whose names say that they are secret.
-fn without_secrets(definition: &str) -> String {
-    let (mut shown, mut rest) = (String::new(), definition);
-    while let Some(at) = rest.find('=') {
-        let name = rest[..at].rsplit([' ', '\t', '\n']).next().unwrap_or_default().to_lowercase();
-        let behind = &rest[at + 1..];
-        let end = match behind.chars().next() {
-            Some(mark @ ('"' | '\'')) => behind[1..].find(mark).map_or(behind.len(), |end| end + 2),
-            _ => behind.find(char::is_whitespace).unwrap_or(behind.len()),
-        };
-        let is_secret = ["pass", "pwd", "secret", "token", "key"].iter().any(|word| name.contains(word));
-        shown.push_str(&rest[..=at]);
-        shown.push_str(if is_secret { "***" } else { &behind[..end] });
-        rest = &behind[end..];
-    }
-    shown + rest
 }
 
 /// Lines that belong together, each with its end.

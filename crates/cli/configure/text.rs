@@ -14,7 +14,7 @@ fn is_setting(key: &str) -> bool {
 }
 
 /// The object that a definition is about. Words of the shell are none.
-fn key(definition: &Definition) -> Option<Key> {
+pub(super) fn key(definition: &Definition) -> Option<Key> {
     let words = &definition.words;
     let kind = words[0].to_ascii_lowercase();
     let is_name =
@@ -132,19 +132,26 @@ pub(super) fn naming<'a>(text: &str, ids: &'a [String]) -> Result<Vec<Key>, &'a 
     Ok(all.iter().filter(names_one).map(|(key, _)| key.clone()).collect())
 }
 
-/// Words as they come from a shell, as a line in crm syntax: a value with blanks gets its quotes back.
+/// Joins command-line arguments into a definition. Each value reaches the agent as it was typed, except that quotes around a
+/// whole value are crm syntax.
 pub(super) fn line_of(words: &[String]) -> String {
-    words.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
+    let has_own_quotes = |word: &str| {
+        let value = word.split_once('=').map_or("", |(_, value)| value);
+        let inner =
+            |quote| value.strip_prefix(quote)?.strip_suffix(quote).filter(|inner: &&str| !inner.contains(quote));
+        inner('"').or(inner('\'')).is_some()
+    };
+    let word = |word: &String| if word.contains('=') && !has_own_quotes(word) { quoted(word) } else { word.clone() };
+    words.iter().map(word).collect::<Vec<_>>().join(" ")
 }
 
-fn quoted(word: &str) -> String {
-    match word.split_once('=') {
-        Some((name, value)) if value.contains(char::is_whitespace) || value.is_empty() => {
-            let mark = if value.contains('"') { '\'' } else { '"' };
-            format!("{name}={mark}{value}{mark}")
-        }
-        _ => word.to_owned(),
+/// Returns a word as crm syntax, with quotes around its value if it needs them.
+pub(super) fn quoted(word: &str) -> String {
+    let (name, value) = word.split_at(word.find('=').map_or(0, |at| at + 1));
+    if !value.is_empty() && !value.contains(|it: char| it.is_whitespace() || "\"'\\".contains(it)) {
+        return word.to_owned();
     }
+    format!("{name}\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
 /// One line with the values of both; where both name one, the second counts.
@@ -172,6 +179,13 @@ mod tests {
         assert_eq!(named("x").unwrap_err(), "x");
         let words = ["primitive", "web", "params", "options=-a b", "empty="].map(str::to_owned);
         assert_eq!(line_of(&words), "primitive web params options=\"-a b\" empty=\"\"");
+    }
+
+    #[test]
+    fn a_typed_value_is_not_changed() {
+        let typed = ["primitive", "a=it's'", r#"b=say "x" 'y'"#, r"c=end\", "d=\"one two\""].map(str::to_owned);
+        let words = definitions(&line_of(&typed)).remove(0).words;
+        assert_eq!((&words[..4], words[4].as_str()), (&typed[..4], "d=one two"));
     }
 
     #[test]

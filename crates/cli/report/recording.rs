@@ -1,26 +1,131 @@
-//! Recordings may be given away only if no name in them holds a password.
+//! Decodes recordings so that they can be checked for secrets, which their delta encoding hides from a byte search.
 
-use hearth_config::Hidden;
-use hearth_recording::Replay;
+use hearth_config::Secrets;
+use hearth_controller::Input;
+use hearth_recording::{Begin, Item, ReadError, Reader};
+use hearth_types::{Incarnation, NodeName};
+use hearth_wire::{Message, Segment};
+use serde_json::Value;
+use std::collections::{BTreeMap, HashSet};
 
-/// Whether a name that the node has known in this run holds a password: haresources makes whatever a script is told a part
-/// of its name.
-///
-/// # Errors
-/// The recording cannot be read; the text says why.
-pub(super) fn holds_passwords(bytes: &[u8]) -> Result<bool, String> {
-    let mut replay = Replay::new(bytes).map_err(|error| error.to_string())?;
-    let (mut hidden, mut known) = (Hidden::default(), None);
-    loop {
-        if let Some(node) = replay.controller()
-            && known != Some(node.resource_files())
-        {
-            known = Some(node.resource_files());
-            hidden.learn(node.resource_names());
+/// The recording of one run of hearthd, with its decoded content.
+#[derive(Default)]
+pub(super) struct Recording {
+    /// The recording without damaged or incomplete blocks, which cannot be checked.
+    pub(super) bytes: Vec<u8>,
+    /// Every distinct string.
+    strings: HashSet<String>,
+    /// Every distinct sequence of bytes.
+    binaries: HashSet<Vec<u8>>,
+}
+
+/// The fragments received over each channel between nodes, by their number.
+type Channels = BTreeMap<(NodeName, Incarnation, u64), BTreeMap<u64, Segment>>;
+
+impl Recording {
+    /// Decodes the files of one run, oldest first.
+    ///
+    /// # Errors
+    /// A record was written by a version that this one cannot read.
+    pub(super) fn decode(parts: &[Vec<u8>]) -> Result<Recording, ReadError> {
+        let (mut recording, mut channels) = (Recording::default(), Channels::new());
+        for part in parts {
+            let (mut reader, mut end) = (Reader::new(part)?, 0);
+            while let Some(item) = reader.next().filter(|_| !reader.is_cut()) {
+                match item {
+                    Err(ReadError::Damaged(_)) => break,
+                    item => recording.add_item(item?, &mut channels)?,
+                }
+                end = reader.offset();
+            }
+            recording.bytes.extend_from_slice(&part[..end]);
         }
-        // What is damaged further on takes nothing from what stands before it.
-        if !hidden.is_empty() || !matches!(replay.step(), Ok(Some(_))) {
-            return Ok(!hidden.is_empty());
+        // A message between nodes may be split in the middle of a password.
+        let fragments: Vec<Segment> = channels.into_values().flat_map(BTreeMap::into_values).collect();
+        for fragments in fragments.split_inclusive(|fragment| fragment.last) {
+            let message: Vec<u8> = fragments.iter().flat_map(|fragment| fragment.bytes.iter().copied()).collect();
+            recording.add_cbor(&message);
+            recording.binaries.insert(message);
+        }
+        Ok(recording)
+    }
+
+    /// Adds the recording's own secrets to the known ones, and returns true if it has any. They may have been changed in the
+    /// files since.
+    pub(super) fn collect_secrets(&self, secrets: &mut Secrets) -> bool {
+        self.strings.iter().filter(|string| secrets.add_text(string)).count() > 0
+    }
+
+    /// Returns true if the recording contains one of these secrets.
+    pub(super) fn contains(&self, secrets: &Secrets) -> bool {
+        let mut all = self.strings.iter().map(String::as_bytes).chain(self.binaries.iter().map(Vec::as_slice));
+        all.any(|bytes| secrets.occur_in(bytes))
+    }
+
+    fn add_item(&mut self, item: Item, channels: &mut Channels) -> Result<(), ReadError> {
+        match item {
+            Item::Head(head) => match &head.begin {
+                Begin::Checkpoint(checkpoint) => self.add_cbor(&checkpoint.0),
+                Begin::Start(start) => {
+                    self.add_json(serde_json::to_value(start).map_err(|error| ReadError::Unknown(error.to_string()))?);
+                }
+            },
+            Item::Input { input, bytes, .. } => match *input {
+                Input::Packet { message: Message::Segment(segment), .. } if segment.number > 0 => {
+                    let channel = channels.entry((segment.from.clone(), segment.incarnation, segment.session));
+                    channel.or_default().insert(segment.number, Segment::clone(&segment));
+                }
+                _ => self.add_cbor(&bytes),
+            },
+            Item::Gap(_) | Item::Wall(..) | Item::End => {}
+        }
+        Ok(())
+    }
+
+    fn add_json(&mut self, value: Value) {
+        match value {
+            Value::String(string) => drop(self.strings.insert(string)),
+            Value::Array(values) => values.into_iter().for_each(|value| self.add_json(value)),
+            Value::Object(members) => members.into_iter().for_each(|(_, value)| self.add_json(value)),
+            _ => {}
+        }
+    }
+
+    /// Collects the strings of a sequence of CBOR items (RFC 8949, section 3). Nesting does not matter for that.
+    fn add_cbor(&mut self, mut rest: &[u8]) {
+        // serde writes a `Vec<u8>` as an array of numbers.
+        let mut numbers = Vec::new();
+        while let Some((initial, after)) = rest.split_first() {
+            let (major, info) = (initial >> 5, initial & 31);
+            let width = if (24..28).contains(&info) { 1 << (info - 24) } else { 0 };
+            let Some((argument, after)) = after.split_at_checked(width) else { break };
+            let argument = match width {
+                0 => usize::from(info),
+                _ => argument.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte)),
+            };
+            rest = after;
+            if let (0, Ok(byte)) = (major, u8::try_from(argument)) {
+                numbers.push(byte);
+                continue;
+            }
+            self.add_binary(&numbers);
+            numbers.clear();
+            if matches!(major, 2 | 3) && info < 28 {
+                let (content, after) = rest.split_at(argument.min(rest.len()));
+                rest = after;
+                match std::str::from_utf8(content) {
+                    Ok(string) if self.strings.contains(string) => {}
+                    Ok(string) => drop(self.strings.insert(string.to_owned())),
+                    Err(_) => self.add_binary(content),
+                }
+            }
+        }
+        self.add_binary(&numbers);
+    }
+
+    fn add_binary(&mut self, bytes: &[u8]) {
+        if bytes.len() > 2 && !self.binaries.contains(bytes) {
+            self.binaries.insert(bytes.to_vec());
         }
     }
 }

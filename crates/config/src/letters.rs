@@ -15,7 +15,7 @@ fn is_invisible(letter: char) -> bool {
 }
 
 /// The first letter that nobody sees.
-pub(crate) fn invisible(text: &str) -> Option<char> {
+pub fn invisible(text: &str) -> Option<char> {
     text.chars().find(|letter| !letter.is_whitespace() && is_invisible(*letter))
 }
 

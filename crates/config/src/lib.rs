@@ -50,8 +50,9 @@ pub use digest::{digest, list_refusal, reload_refusals};
 pub use edit::ListChange;
 pub use haresources::{Handling, Parameter, REPLACED_AGENTS, ReplacedAgent, is_built_in, is_site_script};
 pub use hidden::Hidden;
+pub use letters::invisible;
 pub use paths::{kept_paths, path};
-pub use secret::{masked, shown};
+pub use secret::{Secrets, masked, redacted, shown, spans};
 pub use source::*;
 pub use value::*;
 

@@ -1,5 +1,13 @@
 //! What in a file is a secret, or may be meant as one: it is shown to nobody, whatever is wrong with the line that holds it.
 
+mod known;
+mod redact;
+mod search;
+pub mod spans;
+
+pub use known::Secrets;
+pub use redact::redacted;
+
 use crate::crm::{Token, definitions, is_word_of_crm};
 use crate::ha_cf::canonical;
 use crate::lex::{Word, lines, words};
@@ -249,24 +257,25 @@ pub(crate) fn in_word(text: &str) -> Vec<Range<usize>> {
 
 /// `name=value` with commas or semicolons between them, `pass:value`, and `user:password@machine`.
 fn in_argument(text: &str) -> Vec<Range<usize>> {
-    let (mut found, mut begin) = (Vec::new(), 0);
+    let (mut found, mut begin) = (spans::in_urls(text), 0);
     while let Some(at) = text[begin..].find('=').map(|at| begin + at) {
         let name = text[begin..at].rsplit([',', ':', ';', '"', '\'', '?', '&']).next().unwrap_or("");
-        let value = at + 1;
-        let end = value + value_length(&text[value..]);
-        // What names a file tells nobody what is in it.
-        let file = text[value..end].starts_with('/') && !name.to_ascii_lowercase().contains("pass");
-        if speaks(name) && !file {
-            found.push(value..end);
+        // The value of a harmless parameter may contain further ones: `options=password=...`.
+        begin = at + 1;
+        if spans::is_secret_name(name) {
+            let value = begin..begin + value_length(&text[begin..]);
+            if spans::is_secret(name, &text[value.clone()]) {
+                begin = value.end;
+                found.push(value);
+            }
         }
-        begin = end;
     }
     if let Some((name, value)) = text.split_once(':').filter(|(name, _)| ALONE.contains(name)) {
         found.push(name.len() + 1..name.len() + 1 + value.len());
     }
     // An address of mail, and a unit made of a template.
     let is_name = ["mailto:", "systemd:"].iter().any(|scheme| text.starts_with(scheme));
-    if let Some(at) = text.rfind('@').filter(|_| !is_name) {
+    if let Some(at) = text.rfind('@').filter(|_| !is_name && !text.contains("://")) {
         let user = text[..at].rfind(['/', ',', '=']).map_or(0, |slash| slash + 1);
         found.extend(text[user..at].find(':').map(|colon| user + colon + 1..at));
     }

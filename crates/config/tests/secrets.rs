@@ -1,6 +1,6 @@
 //! Passwords in haresources, in all the ways in which people put them there: none is shown.
 
-use hearth_config::{FileKind, Hidden, masked};
+use hearth_config::{FileKind, Hidden, Secrets, masked, redacted};
 
 /// Harm: who reads the output of a check over somebody's shoulder, or in a ticket, knows the password of the database.
 #[test]
@@ -19,6 +19,8 @@ fn a_password_is_starred_however_it_is_written() {
             "h1 Filesystem:://srv/a::/a::cifs::username=u,password=*******,vers=3.0",
         ),
         ("h1 db --password hidden web", "h1 db --password ****** web"),
+        ("h1 db::options=password=hidden", "h1 db::options=password=******"),
+        ("h1 db::url=pg://ops:hid/d=n@db/a", "h1 db::url=pg://ops:*******@db/a"),
         ("h1 db Token: hidden", "h1 db Token: ******"),
     ] {
         assert_eq!(masked(FileKind::Haresources, written), open);
@@ -91,4 +93,52 @@ fn a_name_is_shown_without_its_password_wherever_it_stands() {
     let mut bytes = br#"["db::--password=******"]"#.to_vec();
     hidden.reveal(&mut bytes);
     assert_eq!(bytes, br#"["db::--password=******"]"#);
+}
+
+#[test]
+fn a_redacted_copy_has_no_comments_and_no_unknown_lines() {
+    for (kind, text, expected) in [
+        (
+            FileKind::HaCf,
+            "node a b # root: hush\n#stonith_host * x hush\nhush\nalert /bin/post https://chat/hooks/hush\n",
+            "node a b # ***\n#***\n***\nalert /bin/post https://chat/***\n",
+        ),
+        (FileKind::Authkeys, "auth 1\n# hush\n1 sha1 hush#hush\n", "auth 1\n# ***\n1 sha1 ***\n"),
+        (FileKind::Haresources, "a db::pw=hush # hush\n", "a db::pw=*** # ***\n"),
+        (
+            FileKind::Crm,
+            "rsc_template t Db params password=\"hush \\\nhush\"\nlocation l db rule 1: #uname eq a # hush\n<nvpair hush/>\n",
+            "rsc_template t Db params password=***\n***\nlocation l db rule 1: #uname eq a # ***\n*** ***\n",
+        ),
+    ] {
+        assert_eq!(redacted(kind, text), expected);
+    }
+}
+
+#[test]
+fn a_known_secret_is_found_however_a_program_prints_it() {
+    let mut secrets = Secrets::default();
+    let crm = r#"primitive db Db params password="Grü'n \"&\\ 7x" pin=4711 token=0123456789abcdefghij passive=true"#;
+    secrets.add_files(&[(FileKind::Crm, crm.into())]);
+    let wide: Vec<u8> = r#"Grü'n "&\ 7x"#.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for form in [
+        r#"Grü'n "&\ 7x"#.as_bytes(),
+        br#"Gr\u00fc'n \"&\\ 7x"#,
+        br#"Gr\303\274'\''n "&\ 7x"#,
+        b"Gr\xfc'n \"&\\ 7x",
+        b"Gr%C3%BC%27n+%22%26%5c%207x",
+        "Grü&apos;n &quot;&amp;\\ 7x".as_bytes(),
+        b"4772c3bc276e2022265c203778",
+        &wide[..wide.len() - 1],
+        b"4711",
+        b"0123456789abcd",
+    ] {
+        assert_eq!(secrets.mask(&[b"<", form, b">"].concat()), "<***>", "{}", String::from_utf8_lossy(form));
+    }
+    // Base64 of the token after zero, one and two other bytes.
+    for form in ["MDEyMzQ1Njc4OWFiY2RlZmdoaWo=", "OjAxMjM0NTY3ODlhYmNkZWZnaGlq", "dTowMTIzNDU2Nzg5YWJjZGVmZ2hpag=="] {
+        assert!(secrets.occur_in(form.as_bytes()), "{form}");
+    }
+    let harmless = "pid 147110 true OCF_RESKEY_ip=192.0.2.1 keyfile=/etc/a.pem systemd:pg@15 http://h:80/a@b";
+    assert_eq!(secrets.mask(harmless.as_bytes()), harmless);
 }

@@ -99,6 +99,7 @@ pub(crate) fn sources(folders: &Folders, node: Option<&str>) -> Result<Sources, 
 pub(crate) fn parsed(sources: &Sources, folders: &Folders) -> Result<(Config, String), DaemonError> {
     let parsed = hearth_config::parse(sources, &System::new(&folders.config));
     let text = files::render(sources, &parsed.complaints, false);
+    parsed.config.iter().for_each(crate::control::hidden::learn_secrets);
     match parsed.config {
         Some(config) if parsed.complaints.iter().all(|complaint| complaint.level < Level::Error) => Ok((config, text)),
         _ => Err(DaemonError::Complaints(text)),

@@ -107,7 +107,8 @@ impl Post {
     }
 
     /// Hands over an input.
-    pub(crate) fn input(&self, input: Input) {
+    pub(crate) fn input(&self, mut input: Input) {
+        crate::control::hidden::mask_output(&mut input);
         self.send(News::Input(Box::new(input)));
     }
 }

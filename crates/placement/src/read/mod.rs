@@ -35,6 +35,8 @@ pub struct Definition {
     pub lines: core::ops::Range<usize>,
     /// Its words without quotes; never empty.
     pub words: alloc::vec::Vec<alloc::string::String>,
+    /// The byte range of each word, with its quotes.
+    pub spans: alloc::vec::Vec<core::ops::Range<usize>>,
 }
 
 /// All definitions of a text in crm syntax, in their order; comments between them belong to none.
@@ -43,7 +45,8 @@ pub fn definitions(text: &str) -> alloc::vec::Vec<Definition> {
         let (begin, end) = (words[0].at.start, words[words.len() - 1].at.end);
         let begin = text[..begin].rfind('\n').map_or(0, |at| at + 1);
         let end = text[end..].find('\n').map_or(text.len(), |at| end + at + 1);
-        Definition { lines: begin..end, words: words.into_iter().map(|word| word.text).collect() }
+        let (words, spans) = words.into_iter().map(|word| (word.text, word.at)).unzip();
+        Definition { lines: begin..end, words, spans }
     };
     words::definitions(text, &mut Report::default()).into_iter().map(definition).collect()
 }

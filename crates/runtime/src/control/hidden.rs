@@ -1,10 +1,15 @@
 //! Names with passwords in them, as far as this daemon knows any: what it tells people or logs has stars there.
 
-use hearth_config::{Config, Hidden};
+use hearth_config::{Config, Hidden, Secrets};
+use hearth_controller::Input;
+use hearth_types::OpOutcome;
 use std::sync::{Arc, PoisonError, RwLock};
 
 /// None of most clusters: nothing is looked through for them.
 static KNOWN: RwLock<Option<Arc<Hidden>>> = RwLock::new(None);
+
+/// The credentials in every configuration that this process has read. A resource is stopped with its former password.
+static SECRETS: RwLock<Option<Secrets>> = RwLock::new(None);
 
 fn known() -> Option<Arc<Hidden>> {
     KNOWN.read().unwrap_or_else(PoisonError::into_inner).clone()
@@ -49,5 +54,30 @@ pub(crate) fn shown(text: &str) -> String {
 pub(crate) fn reveal(json: &mut [u8]) {
     if let Some(hidden) = known() {
         hidden.reveal(json);
+    }
+}
+
+/// Remembers the credentials that a configuration passes to agents.
+pub(crate) fn learn_secrets(config: &Config) {
+    SECRETS.write().unwrap_or_else(PoisonError::into_inner).get_or_insert_default().add_config(config);
+}
+
+/// Masks credentials that a program repeated, before its output reaches the log, alerts, recordings and other nodes.
+pub(crate) fn mask_output(input: &mut Input) {
+    let mask = |text: &mut String| {
+        if let Some(secrets) = &*SECRETS.read().unwrap_or_else(PoisonError::into_inner) {
+            *text = secrets.mask(text.as_bytes());
+        }
+    };
+    match input {
+        Input::OpFinished(result) => {
+            result.remark.iter_mut().for_each(mask);
+            if let OpOutcome::Failed { message, .. } | OpOutcome::TimedOut { message } = &mut result.outcome {
+                mask(message);
+            }
+        }
+        Input::FenceFinished { result: Ok(text) | Err(text), .. }
+        | Input::AlertFinished { result: Ok(text) | Err(text), .. } => mask(text),
+        _ => {}
     }
 }

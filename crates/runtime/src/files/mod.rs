@@ -19,7 +19,7 @@ pub(crate) use text::{editable, text as decoded};
 use hearth_config::Sources;
 use std::fs::{Metadata, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::{FileTypeExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 /// Reads ha.cf, haresources, resources.crm, authkeys and nodeinfo of `directory`. A file that does not exist is none. In
@@ -65,7 +65,7 @@ pub fn read(directory: &Path) -> io::Result<Sources> {
 ///
 /// # Errors
 /// It cannot be read, or is none; one phrase, without the path.
-pub(crate) fn read_text(path: &Path) -> io::Result<Option<String>> {
+pub fn read_text(path: &Path) -> io::Result<Option<String>> {
     let Some(bytes) = text::bytes(path)? else { return Ok(None) };
     text::text(&bytes).map(Some).map_err(|why| io::Error::other(format!("this is {why}")))
 }
@@ -92,7 +92,9 @@ pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
         let path = if is_there { path.canonicalize()? } else { path.to_owned() };
         let facts = is_there.then(|| std::fs::metadata(&path)).transpose()?;
         let new = path.with_extension("cf.new");
-        let mut file = std::fs::File::create(&new)?;
+        // Permissions are checked when a file is opened, so the copy must never have been readable by others.
+        let _ = std::fs::remove_file(&new);
+        let mut file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&new)?;
         file.set_permissions(facts.as_ref().map_or_else(|| Permissions::from_mode(0o600), Metadata::permissions))?;
         if let Some(facts) = facts {
             std::os::unix::fs::fchown(&file, Some(facts.uid()), Some(facts.gid()))?;

@@ -1,0 +1,92 @@
+//! The content of a report. Every file passes through [`Archive::finish`], which masks secrets and then checks the result.
+
+use super::recording::Recording;
+use super::tar::Tar;
+use hearth_config::Secrets;
+use serde_json::Value;
+use std::fmt::Write as _;
+
+/// One file of a report, before its secrets are masked.
+pub(super) enum Content {
+    Text(Vec<u8>),
+    /// One indented JSON document.
+    Json(Value),
+    /// One JSON document on each line.
+    JsonLines(Vec<Value>),
+    /// Masking would change what the node decides in a replay, so a recording that contains a secret is omitted.
+    Recording(Recording),
+}
+
+/// A report that is being collected.
+#[derive(Default)]
+pub(super) struct Archive {
+    pub(super) secrets: Secrets,
+    files: Vec<(String, Content)>,
+    notes: String,
+}
+
+/// A checked report.
+pub(super) struct Finished {
+    pub(super) tar: Vec<u8>,
+    pub(super) names: Vec<String>,
+    /// One line for each omission, each preceded by a newline.
+    pub(super) notes: String,
+}
+
+impl Archive {
+    pub(super) fn add(&mut self, name: &str, content: Content) {
+        if let Content::Recording(recording) = &content
+            && recording.collect_secrets(&mut self.secrets)
+        {
+            return self.omit(name, CONTAINS_SECRET);
+        }
+        self.files.push((name.to_owned(), content));
+    }
+
+    /// Notes that something is not in the report, and why.
+    pub(super) fn omit(&mut self, what: &str, why: &str) {
+        let _ = write!(self.notes, "\nWithout {what}: {why}.");
+    }
+
+    /// Masks all files, and omits those in which a known secret remains.
+    pub(super) fn finish(mut self) -> Finished {
+        let (mut tar, mut names) = (Tar::default(), Vec::new());
+        let now = jiff::Timestamp::now().as_second().unsigned_abs();
+        for (name, content) in std::mem::take(&mut self.files) {
+            match self.checked(content) {
+                Some(bytes) => {
+                    tar.add(&format!("hearth-report/{name}"), &bytes, now);
+                    names.push(name);
+                }
+                None => self.omit(&name, CONTAINS_SECRET),
+            }
+        }
+        Finished { tar: tar.finish(), names, notes: self.notes }
+    }
+
+    /// Returns the bytes of a file, or none if they would contain a secret.
+    fn checked(&self, content: Content) -> Option<Vec<u8>> {
+        let text = match content {
+            Content::Recording(recording) => return (!recording.contains(&self.secrets)).then_some(recording.bytes),
+            Content::Text(bytes) => self.secrets.mask(&bytes),
+            Content::Json(value) => format!("{:#}\n", self.masked(value)),
+            Content::JsonLines(values) => values.into_iter().map(|value| format!("{}\n", self.masked(value))).collect(),
+        };
+        (!self.secrets.occur_in(text.as_bytes())).then_some(text.into_bytes())
+    }
+
+    /// Masks the strings of a document one by one, so that it remains valid JSON.
+    fn masked(&self, value: Value) -> Value {
+        let mask = |text: String| self.secrets.mask(text.as_bytes());
+        match value {
+            Value::String(text) => mask(text).into(),
+            Value::Array(values) => values.into_iter().map(|value| self.masked(value)).collect(),
+            Value::Object(members) => {
+                members.into_iter().map(|(name, value)| (mask(name), self.masked(value))).collect()
+            }
+            other => other,
+        }
+    }
+}
+
+const CONTAINS_SECRET: &str = "it contains a key or password that cannot be masked";

@@ -1,0 +1,83 @@
+//! Copies of the configuration files that may leave the node.
+
+use super::spans::{crm_comments, in_definition, mask};
+use crate::crm::is_word_of_crm;
+use crate::ha_cf::canonical;
+use crate::lex::{Word, lines, words};
+use crate::{FileKind, quotes};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops::Range;
+use hearth_placement::definitions;
+
+/// Returns a copy of a file that has only recognized statements, with their secrets masked. Line numbers are preserved.
+///
+/// Comments and unrecognized lines are masked entirely, because no rule can tell which of their words is a password.
+pub fn redacted(kind: FileKind, text: &str) -> String {
+    let mut spans = super::secrets(kind, text);
+    let comments = comments(kind, text).into_iter();
+    spans.extend(comments.map(|span| span.end - text[span.clone()].trim_start_matches(['#', ' ']).len()..span.end));
+    match kind {
+        FileKind::HaCf => spans.extend(lines(text).flat_map(|(start, line)| in_directive(&quotes::words(line, start)))),
+        FileKind::Crm => spans.extend(in_crm(text)),
+        FileKind::Haresources | FileKind::Authkeys => {}
+    }
+    // A quoted value may continue on the next line.
+    let by_line = |span: Range<usize>| {
+        lines(&text[span.clone()]).map(move |(at, line)| span.start + at..span.start + at + line.len())
+    };
+    mask(text, spans.into_iter().flat_map(by_line).collect())
+}
+
+/// Finds the comments of a file, each from its `#` to the end of its line.
+pub(super) fn comments(kind: FileKind, text: &str) -> Vec<Range<usize>> {
+    if kind == FileKind::Crm {
+        return crm_comments(text, &definitions(text));
+    }
+    let comment = |(start, line): (usize, &str)| {
+        let from = match kind {
+            FileKind::HaCf => quotes::words(line, 0).last().map_or(0, |word| word.span.end),
+            FileKind::Authkeys => words(line, 0, false).iter().find(|word| word.text.starts_with('#'))?.span.start,
+            _ => 0,
+        };
+        Some(start + from + line[from..].find('#')?..start + line.len())
+    };
+    lines(text).filter_map(comment).collect()
+}
+
+/// Finds what else to mask in a line of ha.cf: all of an unknown line, and the path of a webhook, which is its token.
+pub(super) fn in_directive(words: &[Word<'_>]) -> Vec<Range<usize>> {
+    let (Some(first), Some(last)) = (words.first(), words.last()) else { return Vec::new() };
+    let path = |word: &Word<'_>| {
+        let (_, path) = word.text.split_once("://")?.1.split_once('/')?;
+        Some(word.span.end - path.len()..word.span.end)
+    };
+    match canonical(first.text) {
+        None => core::iter::once(first.span.start..last.span.end).collect(),
+        Some("alert") => words.iter().filter_map(path).collect(),
+        Some(_) => Vec::new(),
+    }
+}
+
+fn in_crm(text: &str) -> Vec<Range<usize>> {
+    let mut found = Vec::new();
+    for definition in definitions(text) {
+        // Outside of a rule, `#word` is a comment that lacks its space.
+        let mut is_unknown = !is_word_of_crm(&definition.words[0]);
+        let mut in_rule = false;
+        for ((word, span), secrets) in
+            definition.words.iter().zip(definition.spans).zip(in_definition(&definition.words))
+        {
+            in_rule |= word == "rule";
+            is_unknown |= word.starts_with('#') && !in_rule;
+            if is_unknown {
+                found.push(span);
+            } else if !secrets.is_empty() {
+                let name = text[span.clone()].split_once('=').map_or("", |(name, _)| name);
+                let kept = if super::is_identifier(name) { name.len() + 1 } else { 0 };
+                found.push(span.start + kept..span.end);
+            }
+        }
+    }
+    found
+}

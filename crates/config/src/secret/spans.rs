@@ -1,0 +1,159 @@
+//! Locates secrets in parameters, comments and free text. Every function returns byte ranges of its input.
+
+use super::{apart, elsewhere, is_identifier, is_open, speaks};
+use crate::lex::{boolean, lines, words};
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops::Range;
+use hearth_placement::Definition;
+
+/// The text that replaces a secret. It does not reveal the secret's length.
+pub const MASK: &str = "***";
+
+/// Values of parameters such as `auth` that select a method and are not credentials.
+const AUTH_METHODS: [&str; 6] = ["basic", "md5", "none", "password", "sha", "trust"];
+
+/// Returns the text with [`MASK`] in place of each span. Spans may overlap.
+pub fn mask(text: &str, spans: Vec<Range<usize>>) -> String {
+    let (mut masked, mut end) = (String::with_capacity(text.len()), 0);
+    for span in apart(spans) {
+        masked.push_str(&text[end..span.start]);
+        masked.push_str(MASK);
+        end = span.end;
+    }
+    masked + &text[end..]
+}
+
+/// Returns true if a value consists of three or more stars.
+pub fn is_mask(value: &str) -> bool {
+    value.len() >= MASK.len() && value.bytes().all(|byte| byte == b'*')
+}
+
+/// Returns true if the name of a parameter suggests a credential.
+pub(super) fn is_secret_name(name: &str) -> bool {
+    // The prefix of OCF variables contains "key".
+    let name = name.trim_start_matches("OCF_RESKEY_").to_ascii_lowercase();
+    let last = name.rsplit(['_', '-', '.']).next().unwrap_or_default();
+    speaks(&name) || last.ends_with("pw") || ["auth", "authorization", "pin", "psk", "sig", "signature"].contains(&last)
+}
+
+/// Returns true if a parameter holds a credential, as opposed to a switch (`passive=yes`) or a path (`keyfile=/etc/a.pem`).
+pub(super) fn is_secret(name: &str, value: &str) -> bool {
+    if value.is_empty() || !is_secret_name(name) {
+        return false;
+    }
+    let name = name.to_ascii_lowercase();
+    let has = |parts: &[&str]| parts.iter().any(|part| name.contains(part));
+    if has(&["passw", "passphrase", "secret", "token"]) || (name.ends_with("pass") && !name.ends_with("bypass")) {
+        return !(value.starts_with('/') && has(&["file", "script", "path", "dir"]));
+    }
+    !value.starts_with('/') && boolean(value).is_none() && !AUTH_METHODS.contains(&value)
+}
+
+/// Finds the secrets that identify themselves in any text: `password=VALUE`, `--password VALUE` and credentials in URLs.
+pub(super) fn labelled(text: &str) -> Vec<Range<usize>> {
+    let (mut found, mut end) = (in_urls(text), 0);
+    for (at, sign) in text.match_indices(['=', ' ']) {
+        if at < end {
+            continue;
+        }
+        let is_name = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-.".contains(byte);
+        let name = &text[at - text[..at].bytes().rev().take_while(is_name).count()..at];
+        let is_label = if sign == "=" { is_secret_name(name) } else { name.starts_with("--") && super::is_alone(name) };
+        if !is_label {
+            continue;
+        }
+        let value = value_at(text, at + 1);
+        if is_secret(name, &text[value.clone()]) {
+            end = value.end;
+            found.push(value);
+        }
+    }
+    found
+}
+
+/// Returns the span of the value that begins at `start`, without its quotes.
+fn value_at(text: &str, start: usize) -> Range<usize> {
+    let rest = &text[start..];
+    if let Some(quote @ ('"' | '\'')) = rest.chars().next() {
+        let mut is_escaped = false;
+        let closes = |character: char| {
+            let closes = character == '\n' || (character == quote && !is_escaped);
+            is_escaped = character == '\\' && !is_escaped;
+            closes
+        };
+        return start + 1..rest[1..].find(closes).map_or(text.len(), |length| start + 1 + length);
+    }
+    let word = rest.split(|it: char| it.is_whitespace() || it.is_control()).next().unwrap_or_default();
+    let word = word.split("::").next().unwrap_or_default().trim_end_matches(['"', '\'', '`']);
+    start..start + super::value_length(word)
+}
+
+/// Finds the password of `scheme://user:password@host`, and the token of `https://token@host`.
+pub(super) fn in_urls(text: &str) -> Vec<Range<usize>> {
+    let credential = |(at, separator): (usize, &str)| {
+        let start = at + separator.len();
+        let url = text[start..].split(char::is_whitespace).next()?;
+        let first = url.find('@')?;
+        // A password may contain `@`.
+        let end = first + url[first..].split(['/', '?', '"', '\'']).next()?.rfind('@')?;
+        let Some((user, password)) = url[..end].split_once(':') else {
+            let is_http = text[..at].ends_with("http") || text[..at].ends_with("https");
+            return (is_http && !url[..end].contains(['/', '?'])).then_some(start..start + end);
+        };
+        let is_port = password.split_once('/').is_some_and(|(port, _)| port.parse::<u16>().is_ok());
+        (!is_port && !user.contains(['/', '['])).then_some(start + user.len() + 1..start + end)
+    };
+    text.match_indices("://").filter_map(credential).collect()
+}
+
+/// Finds secrets inside a parameter value or a comment: mount options, connection strings, URLs and command lines.
+pub fn embedded(text: &str) -> Vec<Range<usize>> {
+    let mut found = labelled(text);
+    // `elsewhere` ignores quotes, so the result of `labelled` is more exact where both find a secret.
+    let is_new = |span: &Range<usize>| !found.iter().any(|known| known.start < span.end && span.start < known.end);
+    let more: Vec<_> = elsewhere(text, 0).into_iter().filter(is_new).collect();
+    found.extend(more);
+    // `mysql -u NAME -pSECRET`
+    let all = words(text, 0, false);
+    if all.iter().any(|word| word.text.starts_with("-u") || word.text.starts_with("--user")) {
+        let is_password = |text: &str| text.strip_prefix("-p").is_some_and(|rest| rest.parse::<u16>().is_err());
+        found.extend(all.iter().filter(|word| is_password(word.text)).map(|word| word.span.start + 2..word.span.end));
+    }
+    apart(found)
+}
+
+/// Finds what to mask in each word of a crm definition. The spans refer to the words without their quotes.
+///
+/// A parameter of a fence device is masked unless its name is known to be harmless.
+pub fn in_definition(words: &[String]) -> Vec<Vec<Range<usize>>> {
+    let is_device = words.get(2).is_some_and(|agent| agent.to_ascii_lowercase().starts_with("stonith:"));
+    let mut in_parameters = is_device;
+    let in_word = |(index, word): (usize, &String)| {
+        let (name, value) = word.split_once('=').filter(|(name, _)| is_identifier(name)).unwrap_or(("", word));
+        let start = word.len() - value.len();
+        match word.to_ascii_lowercase().as_str() {
+            "params" | "param" | "parameters" => in_parameters = is_device,
+            "op" | "operations" | "meta" | "utilization" => in_parameters = false,
+            _ if index < 3 && name.is_empty() => {}
+            _ if is_secret_name(name) || (in_parameters && !is_open(name)) => {
+                return apart(core::iter::once(start..word.len()).collect());
+            }
+            _ => return embedded(value).into_iter().map(|span| start + span.start..start + span.end).collect(),
+        }
+        Vec::new()
+    };
+    words.iter().enumerate().map(in_word).collect()
+}
+
+/// Finds the comments of a text in crm syntax, each from its `#` to the end of its line.
+pub fn crm_comments(text: &str, definitions: &[Definition]) -> Vec<Range<usize>> {
+    let spans: Vec<&Range<usize>> = definitions.iter().flat_map(|definition| &definition.spans).collect();
+    let is_in_word =
+        |at: usize| spans.get(spans.partition_point(|span| span.end <= at)).is_some_and(|span| span.start <= at);
+    let comment = |(start, line): (usize, &str)| {
+        let begin = line.match_indices('#').map(|(at, _)| start + at).find(|at| !is_in_word(*at))?;
+        Some(begin..start + line.len())
+    };
+    lines(text).filter_map(comment).collect()
+}
