@@ -68,3 +68,26 @@ fn owner_off_is_told_once_and_a_script_that_hangs_delays_no_takeover() {
         (bench, sample)
     });
 }
+
+/// Harm: an agent repeats its password in an error message, and the password is mailed, logged and sent to other nodes.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_output_of_an_agent_is_reported_as_one_line_without_passwords() {
+    let agent = "#!/bin/sh\ncase $1 in\nstatus) echo stopped ;;\n\
+                 start) printf 'login\\n\\033[31mrefused\\033[0m for %s\\n' \"$HA_DB_PASSWORD\"; exit 1 ;;\nesac\n";
+    let mut files = Files { haresources: "a db\n".into(), ..Files::default() };
+    files.ha_cf.push_str("alert /mnt/ha.d/resource.d/scribe\nenv DB_PASSWORD=hush-hush\n");
+    files.scripts = vec![("scribe".into(), SCRIBE.into()), ("db".into(), agent.into())];
+    let bench = Bench::cold(files, UDP);
+    ["a", "b"].into_iter().for_each(|name| bench.cluster.start(name).unwrap());
+    let failure = |node: &str| {
+        let name = told(&bench, node).into_iter().find(|name| name.contains("resource-failed"))?;
+        std::fs::read_to_string(bench.cluster.lab.room(node).join("told").join(name)).ok()
+    };
+    let variables = wait_until(PATIENCE, Duration::from_millis(10), || failure("a").or_else(|| failure("b")));
+    let variables = variables.unwrap_or_else(|| bench.fail("no alert was sent"));
+    let text = variables.lines().find(|line| line.starts_with("HEARTH_alert_text=")).unwrap();
+    assert!(text.contains("login refused for ***"), "{text}");
+    let timeline = String::from_utf8(bench.cluster.hearth("a", &["timeline"]).unwrap().stdout).unwrap();
+    assert!(timeline.contains("for ***") && !timeline.contains("hush"), "{timeline}");
+}

@@ -3,7 +3,7 @@
 use crate::cancel::Cancel;
 use crate::fence::exit;
 use crate::process::{self, Invocation};
-use crate::reason::said;
+use crate::reason::{one_line, said};
 use std::ffi::OsString;
 use std::path::Path;
 use std::time::Duration;
@@ -14,9 +14,16 @@ const GRACE: Duration = Duration::from_secs(1);
 /// Runs a script without arguments in a process group of its own, which is ended when its time is over. Always returns,
 /// about `GRACE` after `timeout` at the latest. `Ok` is the last line of what it said. Needs the tokio runtime.
 ///
+/// Each variable that describes the alert is reduced to one line without control characters, because it may quote an agent.
+///
 /// # Errors
 /// Why it told nobody, in one line: it cannot be run, exited with another code than 0, or was ended.
-pub async fn run(program: &Path, env: Vec<(OsString, OsString)>, timeout: Duration) -> Result<String, String> {
+pub async fn run(program: &Path, mut env: Vec<(OsString, OsString)>, timeout: Duration) -> Result<String, String> {
+    for (name, value) in &mut env {
+        if ["CRM_alert_", "HEARTH_alert_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+            *value = one_line(&value.to_string_lossy()).into();
+        }
+    }
     let invocation =
         Invocation { program: program.to_owned(), args: Vec::new(), env, stdin: None, timeout, grace: GRACE };
     let done = process::run(&invocation, Cancel::never()).await.map_err(|error| error.to_string())?;

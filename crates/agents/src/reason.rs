@@ -27,7 +27,7 @@ pub(crate) fn complaint(text: &str) -> Option<String> {
         is_logged(line, ERROR) || is_logged(line, CRITICAL) || !is_leveled(line) && ERRORS.iter().any(begins)
     };
     let line = text.lines().map(str::trim).find(names)?;
-    Some(bare(line).chars().filter(|letter| !letter.is_control()).take(SAID_MAX).collect())
+    Some(one_line(bare(line)).chars().take(SAID_MAX).collect())
 }
 
 /// What it logged as errors; else its last line. Neither is how to call it, unless it says nothing else.
@@ -47,7 +47,38 @@ pub(crate) fn reason(text: &str) -> String {
         false => errors.join("; "),
         true => told.last().or(lines.last()).map(|line| bare(line).to_owned()).unwrap_or_default(),
     };
-    whole.chars().filter(|letter| !letter.is_control()).take(SAID_MAX).collect()
+    one_line(&whole).chars().take(SAID_MAX).collect()
+}
+
+/// Returns the text as one line. Terminal escape sequences are removed, and each run of line breaks, other control characters
+/// and white space becomes one space.
+pub(crate) fn one_line(text: &str) -> String {
+    let (mut plain, mut characters) = (String::new(), text.chars());
+    while let Some(character) = characters.next() {
+        // ECMA-48: control sequences end with a character from `@` to `~`, and control strings with BEL or `ESC \`.
+        let introducer = match character {
+            '\u{1b}' => characters.next(),
+            '\u{9b}' => Some('['),
+            _ => {
+                plain.push(character);
+                continue;
+            }
+        };
+        let end = match introducer {
+            Some('[') => characters.find(|it| !(' '..='?').contains(it)),
+            Some(']' | 'P' | '^' | '_') => match characters.find(|it| it.is_control()) {
+                Some('\u{1b}') => characters.next(),
+                end => end.filter(|end| *end != '\u{7}'),
+            },
+            Some(' '..='/') => characters.find(|it| !(' '..='/').contains(it)),
+            other => other,
+        };
+        // A sequence that was cut short must not join two lines.
+        plain.extend(end.filter(|end| !end.is_ascii_graphic()));
+    }
+    let is_bidirectional = |it: char| matches!(it, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let words = plain.split(|it: char| it.is_control() || it.is_whitespace() || is_bidirectional(it));
+    words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
 /// Whether a line begins with a time and then that level.
@@ -71,7 +102,15 @@ fn bare(line: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use super::{complaint, reason};
+    use super::{complaint, one_line, reason};
+
+    #[test]
+    fn terminal_output_becomes_one_plain_line() {
+        let text =
+            "\u{1b}]0;title\u{7}db\r\n.\n\u{1b}[1;31mdown\u{1b}(B\u{1b}[m\0\tfür\u{2028}\u{202e}now\u{1b}[3\nend\n";
+        assert_eq!(one_line(text), "db . down für now end");
+        assert_eq!(reason("\u{1b}[31mno route\u{1b}[0m\n"), "no route");
+    }
 
     #[test]
     fn the_reason_is_shown_and_not_the_advice_behind_it() {

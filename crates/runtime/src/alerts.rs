@@ -98,9 +98,8 @@ impl Alerts {
             ("CRM_alert_timestamp_epoch", (wall_us / 1_000_000).to_string()),
             ("CRM_alert_timestamp_usec", (wall_us % 1_000_000).to_string()),
         ];
-        // A zero byte would end the text there, and a value that a script said may hold one.
-        let clean = |value: String| OsString::from(hidden::shown(&value).replace('\0', ""));
-        all.extend(alert.environment().into_iter().chain(more).map(|(name, value)| (name.to_owned(), clean(value))));
+        let mask = |value: String| OsString::from(hidden::shown(&value));
+        all.extend(alert.environment().into_iter().chain(more).map(|(name, value)| (name.to_owned(), mask(value))));
         all.into_iter().map(|(name, value)| (name.into(), value)).collect()
     }
 }

@@ -189,10 +189,11 @@ async fn scripts_of_alerts_tell_what_happened() {
         let words = [
             ("CRM_alert_kind", "resource"),
             ("CRM_alert_recipient", recipient),
-            ("CRM_alert_rsc", "web"),
+            ("CRM_alert_rsc", "web\n"),
             ("HEARTH_alert_name", "takeover"),
-            ("HEARTH_alert_text", "web runs on b."),
+            ("HEARTH_alert_text", "web\r\n\u{1b}[32mruns\u{1b}[0m on b.\0"),
             ("HEARTH_alert_left_out", "3"),
+            ("CRM_alert_timestamp", r"C:\new"),
         ];
         env.extend(words.map(|(name, value)| (name.to_owned(), value.into())));
         let env = env.into_iter().map(|(name, value)| (name.into(), value)).collect();
@@ -215,7 +216,7 @@ async fn scripts_of_alerts_tell_what_happened() {
     let log = site.file("alerts.log").display().to_string();
     told(&site, "etc/alert.sh", &log).await.expect("it is written");
     assert!(
-        site.content("alerts.log").contains("takeover: web runs on b. (3 more like it"),
+        site.content("alerts.log").starts_with(r"C:\new takeover: web runs on b. (3 more like it"),
         "{}",
         site.content("alerts.log")
     );
