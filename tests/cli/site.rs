@@ -3,7 +3,7 @@
 use crate::daemon::replies;
 use hearth_control::{Reply, Request, Status};
 use std::io::{BufRead, BufReader, Write};
-use std::net::SocketAddr;
+use std::net::{Shutdown, SocketAddr};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -17,6 +17,8 @@ pub const DEADLINE: Duration = Duration::from_secs(20);
 pub struct Daemon {
     folder: tempfile::TempDir,
     status: Arc<(Mutex<(u64, Status)>, Condvar)>,
+    /// Every connection that it has accepted.
+    pub connections: Arc<Mutex<Vec<UnixStream>>>,
 }
 
 impl Daemon {
@@ -24,14 +26,27 @@ impl Daemon {
         let folder = tempfile::tempdir().expect("a folder");
         let listener = UnixListener::bind(folder.path().join("control")).expect("a socket");
         let status = Arc::new((Mutex::new((0, status)), Condvar::new()));
-        let shared = status.clone();
+        let connections = Arc::new(Mutex::new(Vec::new()));
+        let (shared, accepted) = (status.clone(), connections.clone());
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
+                accepted.lock().expect("nobody panicked").push(stream.try_clone().expect("a stream"));
                 let status = shared.clone();
-                std::thread::spawn(move || answer(stream, &status));
+                std::thread::spawn(move || serve(&stream, &status));
             }
         });
-        Daemon { folder, status }
+        Daemon { folder, status, connections }
+    }
+
+    /// Closes all connections, as a restart does.
+    pub fn disconnect(&self) {
+        self.connections.lock().expect("nobody panicked").drain(..).for_each(|it| _ = it.shutdown(Shutdown::Both));
+    }
+
+    /// Answers no status query while the closure runs.
+    pub fn while_frozen(&self, run: impl FnOnce()) {
+        let _status = self.status.0.lock().expect("nobody panicked");
+        run();
     }
 
     /// Everybody who watches is told.
@@ -77,10 +92,13 @@ impl Drop for Server {
     }
 }
 
-fn answer(mut stream: UnixStream, status: &(Mutex<(u64, Status)>, Condvar)) {
-    let mut line = String::new();
-    BufReader::new(stream.try_clone().expect("a stream")).read_line(&mut line).expect("a request");
-    let request: Request = serde_json::from_str(&line).expect("a request");
+fn serve(stream: &UnixStream, status: &(Mutex<(u64, Status)>, Condvar)) {
+    for line in BufReader::new(stream).lines().map_while(Result::ok) {
+        answer(stream, serde_json::from_str(&line).expect("a request"), status);
+    }
+}
+
+fn answer(mut stream: &UnixStream, request: Request, status: &(Mutex<(u64, Status)>, Condvar)) {
     let mut send = |reply: &Reply| {
         let line = serde_json::to_string(reply).expect("a reply") + "\n";
         stream.write_all(line.as_bytes()).is_ok()

@@ -1,6 +1,7 @@
 //! The server as a browser, Prometheus and a load balancer meet it, without a browser: the test plays the daemon.
 
 use crate::site::{DEADLINE, Daemon, status};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -94,8 +95,61 @@ fn a_load_balancer_gets_a_code() {
     ask(place, "POST /health").read_to_string(&mut refusal).expect("an answer");
     assert!(refusal.starts_with("HTTP/1.1 405 "), "{refusal}");
     std::fs::remove_file(daemon.socket()).expect("the socket");
+    daemon.disconnect();
     assert_eq!((get(place, "/health").0, get(place, "/owner/10.0.0.50").0), (503, 503));
     assert!(get(place, "/metrics").1.contains("\nhearth_up 0"), "a dead daemon is a figure, too");
+}
+
+/// Opens connections that send nothing yet.
+fn connect(place: SocketAddr, count: usize) -> Vec<TcpStream> {
+    let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).expect("a limit");
+    setrlimit(Resource::RLIMIT_NOFILE, hard, hard).expect("a higher limit");
+    (0..count).map(|_| TcpStream::connect(place).expect("it listens")).collect()
+}
+
+/// Harm: a load balancer checks all its backends at once, gets 503 from the owner, and takes it out.
+#[test]
+fn a_thousand_checks_at_once_share_one_connection_to_the_daemon() {
+    let daemon = Daemon::start(status());
+    let server = daemon.serve(&[]);
+    let checks = [("/owner/10.0.0.50", "200"), ("/health", "200"), ("/owner/ldap", "404")];
+    let clients = connect(server.place, 1000);
+    for (mut client, (path, _)) in clients.iter().zip(checks.iter().cycle()) {
+        client.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).expect("a request");
+    }
+    for (mut client, (path, code)) in clients.iter().zip(checks.iter().cycle()) {
+        let mut response = String::new();
+        client.set_read_timeout(Some(DEADLINE)).and_then(|()| client.read_to_string(&mut response)).expect("in time");
+        assert_eq!(response.split(' ').nth(1), Some(*code), "{path}: {response}");
+    }
+    assert_eq!(daemon.connections.lock().expect("nobody panicked").len(), 1);
+}
+
+/// Harm: connections that send nothing keep health checks waiting until they time out.
+#[test]
+fn the_oldest_idle_connection_makes_way_for_a_check() {
+    let daemon = Daemon::start(status());
+    let server = daemon.serve(&[]);
+    let idle = connect(server.place, 4200);
+    assert_eq!(get(server.place, "/health").0, 200);
+    let is_open = |mut stream: &TcpStream| {
+        stream.set_nonblocking(true).expect("a socket");
+        stream.read(&mut [0]).is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
+    };
+    assert!(!is_open(&idle[0]) && is_open(&idle[4000]));
+}
+
+/// Harm: a node whose daemon hangs is still reported as the owner, or one whose daemon was restarted is not.
+#[test]
+fn a_check_reflects_a_daemon_that_hangs_or_was_restarted() {
+    let daemon = Daemon::start(status());
+    let server = daemon.serve(&[]);
+    let check = || get(server.place, "/owner/10.0.0.50").0;
+    assert_eq!(check(), 200);
+    daemon.while_frozen(|| assert_eq!(check(), 503));
+    assert_eq!(check(), 200);
+    daemon.disconnect();
+    assert_eq!(check(), 200);
 }
 
 #[test]

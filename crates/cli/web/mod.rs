@@ -8,6 +8,7 @@
 //! as text; a client that is slow, or one of many, costs bounded memory and keeps nobody else waiting.
 
 mod body;
+mod clients;
 mod daemon;
 mod failover;
 mod fleet;

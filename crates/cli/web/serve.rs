@@ -1,10 +1,12 @@
 //! Requests of strangers, and their answers.
 
 use super::body::Answer;
+use super::clients::{CLIENTS_MAX, Client, Clients};
+use super::daemon::Daemon;
 use super::fleet::Fleet;
 use super::live::{self, Pages};
 use super::metrics::metrics;
-use super::{WebOptions, daemon, page};
+use super::{WebOptions, page};
 use crate::view::named;
 use hearth_control::Status;
 use hyper::body::{Bytes, Incoming};
@@ -13,15 +15,14 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::convert::Infallible;
 use std::io;
-use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, mpsc};
 
-/// Connections at once, and those among them that may stay to watch: the rest is for those who ask and go.
-const CLIENTS: usize = 256;
+/// Browsers that may follow the page at once.
 const WATCHERS: usize = 192;
 /// A client has so long to say what it wants.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -38,7 +39,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 struct Site {
-    socket: PathBuf,
+    daemon: Daemon,
     names: Vec<String>,
     fleet: Fleet,
     pages: Pages,
@@ -49,7 +50,7 @@ struct Site {
 pub(crate) async fn serve(socket: &Path, options: WebOptions) -> io::Result<()> {
     let mut listeners = Vec::new();
     for address in &options.listen {
-        let listener = TcpListener::bind(address).await;
+        let listener = listen(*address);
         listeners.push(listener.map_err(|error| io::Error::new(error.kind(), format!("{address}: {error}")))?);
     }
     let fleet = Fleet::follow(options.cluster)?;
@@ -57,14 +58,15 @@ pub(crate) async fn serve(socket: &Path, options: WebOptions) -> io::Result<()> 
         // Port 0 means any.
         eprintln!("hearth: http://{}/", listener.local_addr()?);
     }
+    let daemon = Daemon::start(socket.to_owned());
     let site = Arc::new(Site {
-        pages: live::follow(socket.to_owned(), fleet.clone()),
+        pages: Pages::follow(socket.to_owned(), daemon.clone(), fleet.clone()),
         fleet,
-        socket: socket.to_owned(),
+        daemon,
         names: options.name,
         watchers: Arc::new(Semaphore::new(WATCHERS)),
     });
-    let clients = Arc::new(Semaphore::new(CLIENTS));
+    let clients = Clients::new()?;
     let accepting = listeners.into_iter().map(|listener| tokio::spawn(accept(listener, site.clone(), clients.clone())));
     for task in accepting.collect::<Vec<_>>() {
         task.await.map_err(io::Error::other)?;
@@ -72,31 +74,45 @@ pub(crate) async fn serve(socket: &Path, options: WebOptions) -> io::Result<()> 
     Ok(())
 }
 
-async fn accept(listener: TcpListener, site: Arc<Site>, clients: Arc<Semaphore>) {
+/// Listens with a long queue. A client that finds the queue full has to repeat its SYN a second later.
+fn listen(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(CLIENTS_MAX)
+}
+
+async fn accept(listener: TcpListener, site: Arc<Site>, clients: Arc<Clients>) {
     let on_loopback = listener.local_addr().is_ok_and(|address| address.ip().is_loopback());
     loop {
-        // Whoever comes while all seats are taken waits in the kernel's queue.
-        let Ok(seat) = clients.clone().acquire_owned().await else { return };
         let Ok((stream, _)) = listener.accept().await else {
             // Out of descriptors: those that are here end within their patience.
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
-        let site = site.clone();
+        let (site, client) = (site.clone(), clients.admit().await);
         tokio::spawn(async move {
-            talk(stream, site, on_loopback).await;
-            drop(seat);
+            tokio::select! {
+                () = talk(stream, &site, &client, on_loopback) => {}
+                () = client.evicted() => {}
+            }
         });
     }
 }
 
-async fn talk(stream: TcpStream, site: Arc<Site>, on_loopback: bool) {
-    let service = hyper::service::service_fn(move |request: Request<Incoming>| {
-        let site = site.clone();
-        async move { Ok::<_, Infallible>(site.answer(&request, on_loopback).await) }
+async fn talk(stream: TcpStream, site: &Site, client: &Client, on_loopback: bool) {
+    let service = hyper::service::service_fn(move |request: Request<Incoming>| async move {
+        client.set_busy();
+        let response = site.answer(&request, on_loopback).await;
+        if !matches!(response.body(), Answer::Live(_)) {
+            client.set_idle();
+        }
+        Ok::<_, Infallible>(response)
     });
     let mut http = hyper::server::conn::http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(PATIENCE).max_buf_size(16 << 10);
+    // A health check may close its sending side right after the request.
+    http.half_close(true);
     // A client that breaks off is no news.
     let _ = http.serve_connection(TokioIo::new(stream), service).await;
 }
@@ -116,24 +132,24 @@ impl Site {
         let path = request.uri().path();
         match path {
             "/" => {
-                let view = live::current(&self.socket, &self.fleet).await;
+                let view = live::current(&self.daemon, &self.fleet).await;
                 answer(StatusCode::OK, HTML, page::document(page::main(&view).as_str()))
             }
             "/events" => self.events(),
             "/page.css" => answer(StatusCode::OK, "text/css", include_str!("page.css").to_owned()),
             "/page.js" => answer(StatusCode::OK, "text/javascript", include_str!("page.js").to_owned()),
             "/metrics" => {
-                let status = daemon::status(&self.socket).await;
-                let text = metrics(status.as_ref().map_err(String::as_str));
+                let status = self.daemon.status().await;
+                let text = metrics(status.as_deref().map_err(String::as_str));
                 answer(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text)
             }
-            "/status.json" => match daemon::status(&self.socket).await {
-                Ok(status) => answer(StatusCode::OK, JSON, serde_json::to_string(&status).unwrap_or_default()),
+            "/status.json" => match self.daemon.status().await {
+                Ok(status) => answer(StatusCode::OK, JSON, serde_json::to_string(&*status).unwrap_or_default()),
                 Err(trouble) => answer(StatusCode::SERVICE_UNAVAILABLE, TEXT, trouble + "\n"),
             },
-            "/health" => verdict(daemon::status(&self.socket).await.map(|status| health(&status))),
+            "/health" => verdict(self.daemon.status().await.map(|status| health(&status))),
             _ => match path.strip_prefix("/owner/").and_then(decoded) {
-                Some(group) => verdict(daemon::status(&self.socket).await.map(|status| owner(&status, &group))),
+                Some(group) => verdict(self.daemon.status().await.map(|status| owner(&status, &group))),
                 None => answer(StatusCode::NOT_FOUND, TEXT, NOT_FOUND.to_owned()),
             },
         }
@@ -150,14 +166,12 @@ impl Site {
             return answer(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{WATCHERS} browsers watch already.\n"));
         };
         let (sender, pieces) = mpsc::channel(1);
-        let mut pages = self.pages.clone();
-        let (socket, fleet) = (self.socket.clone(), self.fleet.clone());
+        let mut pages = self.pages.subscribe();
+        let (daemon, fleet) = (self.daemon.clone(), self.fleet.clone());
         tokio::spawn(async move {
             // Newlines would end the event; between elements and words a space means the same.
             let event = |page: &str| format!("data: {}\n\n", page.replace(['\n', '\r'], " "));
-            // The page that is kept is old while nobody has looked.
-            pages.mark_unchanged();
-            let first = event(&live::rendered(&live::current(&socket, &fleet).await));
+            let first = event(&live::rendered(&live::current(&daemon, &fleet).await));
             if sender.send(Bytes::from(first)).await.is_err() {
                 return;
             }
