@@ -1,6 +1,7 @@
 //! Completions and manual pages, made from the command line's own description and from docs/.
 
 mod manual;
+mod markdown;
 
 use crate::args::Cli;
 use crate::hearthd;
