@@ -1,6 +1,7 @@
 //! The command line.
 
 use clap::{Args, Parser, Subcommand};
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 /// Where the daemon listens unless told otherwise.
@@ -22,6 +23,26 @@ pub(crate) struct Cli {
     pub(crate) host: Option<String>,
     #[command(subcommand)]
     pub(crate) command: Command,
+}
+
+/// Removes `--node HOST` from a command line. The same words remain where they are not this option: after `--`, in a crm
+/// definition, or as the value of another option. Only the parser knows that, so each candidate is tested with a marker.
+pub(crate) fn without_host(mut arguments: Vec<OsString>) -> Vec<OsString> {
+    const MARKER: &str = "\0";
+    // If the option is repeated, the last one counts.
+    for index in (1..arguments.len()).rev() {
+        let (length, probe) = match arguments[index].as_encoded_bytes() {
+            b"--node" if index + 1 < arguments.len() => (2, vec!["--node".to_owned(), MARKER.to_owned()]),
+            word if word.starts_with(b"--node=") => (1, vec![format!("--node={MARKER}")]),
+            _ => continue,
+        };
+        let mut marked = arguments.clone();
+        marked.splice(index..index + length, probe.into_iter().map(OsString::from));
+        if Cli::try_parse_from(marked).is_ok_and(|cli| cli.host.as_deref() == Some(MARKER)) {
+            arguments.drain(index..index + length);
+        }
+    }
+    arguments
 }
 
 #[derive(Debug, Subcommand)]

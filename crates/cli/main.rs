@@ -113,7 +113,7 @@ fn hearth(arguments: Vec<OsString>, default_socket: PathBuf) -> ExitCode {
     };
     let socket = cli.socket.unwrap_or(default_socket);
     let ended = match cli.host {
-        Some(host) => remote::as_hearth_of(&host, arguments),
+        Some(host) => remote::as_hearth_of(&host, &args::without_host(arguments)[1..]),
         None => run(cli.command, &socket),
     };
     match ended {

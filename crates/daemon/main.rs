@@ -30,7 +30,7 @@ fn parent() -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().skip(1).filter(|argument| argument != "--supervise").collect();
     let command = || {
         let mut command = Command::new(&program);
-        command.args(&arguments).arg("--supervised");
+        command.arg("--supervised").args(&arguments);
         command
     };
     match supervise::supervise(command) {

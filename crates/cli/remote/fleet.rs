@@ -4,6 +4,7 @@ use super::{Host, OPTIONS, ssh};
 use crate::page::{Look, Page, Tone, write_out};
 use crate::trouble::{Exit, Trouble};
 use hearth_control::Status;
+use hearth_runtime::files::read_text;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -62,27 +63,37 @@ fn default_file() -> PathBuf {
     let home = std::env::var_os("HOME").map(|home| Path::new(&home).join(".config"));
     let own =
         std::env::var_os("XDG_CONFIG_HOME").map(PathBuf::from).or(home).map(|folder| folder.join("hearth/clusters"));
-    own.filter(|file| file.exists()).unwrap_or_else(|| "/etc/ha.d/clusters".into())
+    own.filter(|file| file.symlink_metadata().is_ok()).unwrap_or_else(|| "/etc/ha.d/clusters".into())
 }
 
 fn read(file: &Path) -> Result<Vec<(String, Vec<Host>)>, Trouble> {
-    let text = std::fs::read_to_string(file).map_err(|error| {
-        Trouble::new(Exit::Configuration, format!("the list of clusters cannot be read: {}: {error}", file.display()))
+    let unusable = |reason: &str| {
+        Trouble::new(Exit::Configuration, format!("the list of clusters cannot be read: {}: {reason}", file.display()))
             .help("one line for each cluster: its name, then its nodes as ssh knows them:")
             .help("shop web1.example.org web2.example.org")
-    })?;
+    };
+    let text =
+        read_text(file).map_err(|error| unusable(&error.to_string()))?.ok_or_else(|| unusable("no such file"))?;
     let mut clusters = Vec::new();
     for (at, line) in text.lines().enumerate() {
-        let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
+        let invalid = |text: &str| Trouble::new(Exit::Configuration, format!("{}:{}: {text}", file.display(), at + 1));
+        let line = line.split('#').next().unwrap_or_default();
+        if line.contains(char::REPLACEMENT_CHARACTER) {
+            return Err(invalid("this line is not UTF-8 text").help("other encodings are allowed in comments only"));
+        }
+        if let Some(character) = hearth_config::invisible(line) {
+            let text = format!("this line contains the invisible character U+{:04X}", u32::from(character));
+            return Err(invalid(&text).help("delete the line and type it again"));
+        }
+        let mut words = line.split_whitespace();
         let Some(name) = words.next() else { continue };
-        let hosts = words.map(Host::new).collect::<Result<Vec<_>, _>>()?;
+        let hosts = words.map(Host::new).collect::<Result<Vec<_>, _>>().map_err(|trouble| invalid(&trouble.text))?;
         if hosts.is_empty() {
-            let text = format!("{}:{}: {name} has no nodes", file.display(), at + 1);
-            return Err(Trouble::new(Exit::Configuration, text).help("write its nodes behind its name"));
+            return Err(invalid(&format!("{name} has no nodes")).help("write its nodes behind its name"));
         }
         clusters.push((name.to_owned(), hosts));
     }
-    Ok(clusters)
+    if clusters.is_empty() { Err(unusable("it lists no cluster")) } else { Ok(clusters) }
 }
 
 /// The first node that answers speaks for its cluster.

@@ -6,6 +6,7 @@ use crate::page::clean;
 use crate::trouble::{Exit, Trouble};
 use std::ffi::{OsStr, OsString};
 use std::io::{ErrorKind, IsTerminal, Write};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
@@ -14,20 +15,10 @@ fn ssh() -> OsString {
     std::env::var_os("HEARTH_SSH").filter(|program| !program.is_empty()).unwrap_or_else(|| "ssh".into())
 }
 
-/// Gives the whole command line to `hearth` on that machine, but for the option that named it. Returns only if that cannot
-/// be.
-pub(crate) fn as_hearth_of(host: &str, arguments: Vec<OsString>) -> Result<Exit, Trouble> {
-    let mut words = Vec::new();
-    let mut rest = arguments.into_iter().skip(1);
-    while let Some(word) = rest.next() {
-        match word.to_str() {
-            Some("--node") => drop(rest.next()),
-            Some(text) if text.starts_with("--node=") => {}
-            _ => words.push(word),
-        }
-    }
+/// Replaces this process with `hearth WORDS` on another machine. Returns only on failure.
+pub(crate) fn as_hearth_of(host: &str, words: &[OsString]) -> Result<Exit, Trouble> {
     let on_terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
-    Err(Host::new(host)?.become_hearth(&words, on_terminal))
+    Err(Host::new(host)?.become_hearth(words, on_terminal))
 }
 
 /// It says only why it fails, and does not wait for minutes for a machine that is off.
@@ -44,7 +35,10 @@ impl Host {
     /// # Errors
     /// The name would be an option of ssh.
     pub(crate) fn new(name: &str) -> Result<Host, Trouble> {
-        if name.is_empty() || name.starts_with('-') || name.chars().any(|c| c.is_whitespace() || c.is_control()) {
+        if name.is_empty()
+            || name.split('@').any(|part| part.starts_with('-'))
+            || name.chars().any(|c| c.is_whitespace() || c.is_control())
+        {
             return Err(Trouble::new(Exit::Usage, format!("`{}` is no name of a machine", clean(name))));
         }
         Ok(Host(name.to_owned()))
@@ -87,7 +81,7 @@ impl Host {
         match output.status.code() {
             Some(0) if !matches!(written, Some(Err(_))) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
             Some(NOT_REACHED) => Err(Trouble::new(Exit::Error, format!("{} is not reached: {said}", self.0))
-                .help(format!("this must work without a question: ssh {} true", self.0))),
+                .help(format!("this must work without a question: ssh {} true", quoted(self.0.as_ref()).display()))),
             _ => Err(Trouble::new(Exit::Error, format!("{} answers: {said}", self.0))),
         }
     }
@@ -111,7 +105,8 @@ pub(crate) fn quoted(word: &OsStr) -> OsString {
     if !text.is_empty() && text.chars().all(is_plain) {
         return word.to_owned();
     }
-    format!("'{}'", text.replace('\'', "'\\''")).into()
+    let parts: Vec<&[u8]> = word.as_bytes().split(|byte| *byte == b'\'').collect();
+    OsString::from_vec([b"'", &parts.join(&br"'\''"[..])[..], b"'"].concat())
 }
 
 #[cfg(test)]
@@ -124,6 +119,7 @@ mod tests {
         for (word, wanted) in [("status", "status"), ("a; reboot", "'a; reboot'"), ("it's", "'it'\\''s'"), ("", "''")] {
             assert_eq!(quoted(OsStr::new(word)), OsStr::new(wanted));
         }
-        assert!(Host::new("-oProxyCommand=reboot").is_err());
+        assert!(Host::new("-oProxyCommand=reboot").is_err() && Host::new("root@-oProxyCommand=reboot").is_err());
+        assert_eq!(quoted(OsStr::from_bytes(b"f\xfcr")).as_bytes(), b"'f\xfcr'");
     }
 }

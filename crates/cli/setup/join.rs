@@ -3,13 +3,15 @@
 use super::steps::{self, FOLDER};
 use super::survey::{Machine, survey};
 use crate::page::{clean, write_out};
-use crate::remote::Host;
+use crate::remote::{Host, quoted};
 use crate::trouble::{Exit, Trouble};
+use nix::unistd::Group;
 use serde_json::Value;
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// What all nodes have alike. The key comes last: nobody else may read it.
+/// The files that all nodes have in common.
 const FILES: [&str; 4] = ["ha.cf", "haresources", "resources.crm", "authkeys"];
 
 /// Looks whether the machine can become that node, before anything changes.
@@ -32,11 +34,7 @@ pub(crate) fn look(host: &str, node: &str, replace: bool) -> Result<Machine, Tro
 /// It is not reached any more, or the files are refused there.
 pub(crate) fn join(machine: &Machine) -> Result<(), Trouble> {
     let name = clean(&machine.name);
-    let mut script = String::new();
-    for (name, bytes) in files()? {
-        let mask = if name == "authkeys" { "umask 077\n" } else { "" };
-        script.push_str(&format!("{mask}printf %b '{}' >{name}\n", printed(&bytes)));
-    }
+    let mut script = files()?;
     script.push_str("hearth check --json || { hearth check >&2; exit 1; }\n");
     let machines = std::slice::from_ref(machine);
     let missing = |trouble: Trouble| trouble.help(format!("the others have {name} in ha.cf, and wait for it"));
@@ -60,11 +58,12 @@ fn complaints(checked: &str) -> Vec<String> {
     checked["complaints"].as_array().into_iter().flatten().filter_map(told).collect()
 }
 
-fn files() -> Result<Vec<(&'static str, Vec<u8>)>, Trouble> {
-    let mut files = Vec::new();
+/// Returns a script that writes copies of this node's files into the current directory.
+fn files() -> Result<String, Trouble> {
+    let mut script = String::new();
     for name in FILES {
-        match std::fs::read(Path::new(FOLDER).join(name)) {
-            Ok(bytes) => files.push((name, bytes)),
+        match copy_script(Path::new(FOLDER), name) {
+            Ok(copy) => script.push_str(&copy),
             Err(error) if error.kind() == ErrorKind::NotFound && name != "authkeys" => {}
             Err(error) => {
                 let trouble = Trouble::new(Exit::Error, format!("{FOLDER}/{name}: {error}"));
@@ -72,7 +71,23 @@ fn files() -> Result<Vec<(&'static str, Vec<u8>)>, Trouble> {
             }
         }
     }
-    Ok(files)
+    Ok(script)
+}
+
+/// Returns a script that copies one file with its mode, and with its group if the other node has that group. The copy is
+/// private until it is complete.
+fn copy_script(directory: &Path, name: &str) -> std::io::Result<String> {
+    let path = directory.join(name);
+    let (bytes, metadata) = (std::fs::read(&path)?, path.metadata()?);
+    let group = Group::from_gid(metadata.gid().into()).ok().flatten();
+    let chgrp =
+        group.map(|group| format!("chgrp -- {} {name} 2>/dev/null || true\n", quoted(group.name.as_ref()).display()));
+    Ok(format!(
+        "(umask 077; printf %b '{}' >{name})\n{}chmod {:o} {name}\n",
+        printed(&bytes),
+        chgrp.unwrap_or_default(),
+        metadata.mode() & 0o777
+    ))
 }
 
 /// Bytes as `printf %b` prints them, whatever they are.
@@ -95,6 +110,22 @@ mod tests {
         let checked = r#"{"complaints": [{"text": "`shop` is started at boot", "help": "disable it"}, {"text": "b"}]}"#;
         assert_eq!(complaints(checked), ["`shop` is started at boot; disable it", "b"]);
         assert!(complaints("").is_empty());
+    }
+
+    #[test]
+    fn a_copy_has_the_mode_of_its_original() {
+        let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        for (name, mode) in FILES.into_iter().zip([0o600, 0o644, 0o640, 0o400]) {
+            let original = from.path().join(name);
+            std::fs::write(&original, name).unwrap();
+            std::fs::set_permissions(original, std::os::unix::fs::PermissionsExt::from_mode(mode)).unwrap();
+            let script = copy_script(from.path(), name).unwrap();
+            assert!(
+                std::process::Command::new("sh").args(["-ec", &script]).current_dir(&to).status().unwrap().success()
+            );
+            let copy = to.path().join(name);
+            assert_eq!((copy.metadata().unwrap().mode() & 0o777, std::fs::read(copy).unwrap()), (mode, name.into()));
+        }
     }
 
     /// Harm: a password with a quote or a `%` in ha.cf runs as a command on the new machine.

@@ -7,7 +7,7 @@ mod survey;
 mod trial;
 
 use crate::page::{clean, write_out};
-use crate::remote::Host;
+use crate::remote::{Host, quoted};
 use crate::trouble::{Exit, Trouble};
 use clap::Args;
 use files::{Files, files};
@@ -94,7 +94,8 @@ fn start(machines: &[Machine], services: &[String]) -> Result<(), Trouble> {
     trouble.text = format!("hearthd does not run on {}: {}", machine.name, trouble.text);
     for machine in std::iter::once(machine).chain(failed.map(|(machine, _)| machine)) {
         let command = if machine.has_systemd { "systemctl enable --now hearthd" } else { "hearthd --supervise" };
-        let text = format!("its files are written: once that is mended, ssh {} {command}", machine.host.name());
+        let host = quoted(machine.host.name().as_ref());
+        let text = format!("its files are written: once that is mended, ssh {} {command}", host.display());
         trouble.help.push(text);
     }
     Err(trouble)

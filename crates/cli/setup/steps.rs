@@ -2,6 +2,7 @@
 //! machines have the new ones: if one of them fails, all get the old ones back.
 
 use super::survey::Machine;
+use crate::remote::quoted;
 use crate::trouble::Trouble;
 
 pub(super) const FOLDER: &str = "/etc/ha.d";
@@ -59,8 +60,9 @@ pub(super) fn starting(machine: &Machine, services: &[String]) -> String {
         return script + "setsid hearthd --supervise </dev/null >>/var/log/hearthd.log 2>&1 &\n";
     }
     for service in services {
-        let unit = service.strip_prefix("systemd:").unwrap_or(service);
-        script.push_str(&format!("! systemctl cat '{unit}' >/dev/null 2>&1 || systemctl disable --now '{unit}'\n"));
+        let unit = quoted(service.strip_prefix("systemd:").unwrap_or(service).as_ref());
+        let unit = unit.display();
+        script.push_str(&format!("! systemctl cat -- {unit} >/dev/null 2>&1 || systemctl disable --now -- {unit}\n"));
     }
     script + "systemctl enable hearthd\nsystemctl start --no-block hearthd\n"
 }

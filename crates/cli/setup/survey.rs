@@ -1,6 +1,6 @@
 //! What a bare machine says of itself.
 
-use crate::remote::Host;
+use crate::remote::{Host, quoted};
 use crate::trouble::{Exit, Trouble};
 use std::net::Ipv4Addr;
 
@@ -17,7 +17,7 @@ command -v hearthd >/dev/null && command -v hearth >/dev/null && echo "installed
 ip -o -4 addr show scope global up | while read -r _ interface _ address _; do echo "address ${interface%%@*} $address"; done
 ip -4 route show default | while read -r _ _ gateway _; do echo "gateway $gateway"; done
 for name in NAMES; do
-    getent ahostsv4 "$name" | while read -r address _; do echo "known $name $address"; done
+    getent ahostsv4 -- "$name" | while read -r address _; do echo "known $name $address"; done
 done
 "#;
 
@@ -59,6 +59,7 @@ pub(crate) struct Machine {
 /// # Errors
 /// It is not reached, has no Hearth, or is part of a cluster already.
 pub(super) fn survey(host: &Host, names: &[String], replace: bool) -> Result<Machine, Trouble> {
+    let names: Vec<String> = names.iter().map(|name| quoted(name.as_ref()).display().to_string()).collect();
     let said = host.run(&QUESTIONS.replace("NAMES", &names.join(" ")))?;
     let machine = read(host, &said);
     let has = |fact: &str| said.lines().any(|line| line == fact);
@@ -72,7 +73,7 @@ pub(super) fn survey(host: &Host, names: &[String], replace: bool) -> Result<Mac
     }
     if has("running yes") {
         let trouble = Trouble::new(Exit::Error, format!("hearthd runs on {host} already"));
-        return Err(trouble.help(format!("what it does: hearth --node {host} status")));
+        return Err(trouble.help(format!("what it does: hearth --node {} status", quoted(host.as_ref()).display())));
     }
     if has("configured yes") && !replace {
         let trouble = Trouble::new(Exit::Error, format!("{host} has a configuration in /etc/ha.d already"));
