@@ -48,7 +48,7 @@ pub(crate) fn without_host(mut arguments: Vec<OsString>) -> Vec<OsString> {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Show what runs where, what matters most first
-    Status(StatusOptions),
+    Status(crate::status::StatusOptions),
     /// Show the cluster on the whole terminal, with keys for everyday orders
     Monitor,
     /// Serve a page, figures for Prometheus and answers for load balancers; gives no orders
@@ -123,28 +123,6 @@ pub(crate) enum Command {
         /// Directory for man1, man5, man7 and man8, such as /usr/local/share/man; none: hearth(1) on stdout
         directory: Option<PathBuf>,
     },
-}
-
-#[derive(Debug, Default, Args)]
-pub(crate) struct StatusOptions {
-    /// Print it as JSON; with --watch one line each time
-    #[arg(long, short)]
-    pub(crate) json: bool,
-    /// Show it again at each change
-    #[arg(long, short)]
-    pub(crate) watch: bool,
-    /// Show only what is not as it should be
-    #[arg(long, short, conflicts_with = "json")]
-    pub(crate) failed: bool,
-    /// Exit with 0 if all is well, 1 if degraded, 2 if something that should run does not
-    #[arg(long, conflicts_with = "watch")]
-    pub(crate) exit_code: bool,
-    /// Show one line for each cluster of a list, worst first; asks them over your own ssh
-    #[arg(long, conflicts_with_all = ["watch", "failed"])]
-    pub(crate) all_clusters: bool,
-    /// That list [default: ~/.config/hearth/clusters, else /etc/ha.d/clusters]
-    #[arg(long, value_name = "FILE", requires = "all_clusters")]
-    pub(crate) clusters: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]

@@ -1,5 +1,7 @@
 //! The client's end of the control socket: one request a line, answered by one or more lines.
 
+use crate::clock;
+use crate::page::{clean, clean_lines, write_out};
 use crate::trouble::{Exit, Trouble};
 use hearth_control::{Reply, Request, Status};
 use std::io::{ErrorKind, Read, Write};
@@ -165,6 +167,23 @@ pub(crate) fn closed(path: &Path) -> Trouble {
     Trouble::new(Exit::NoDaemon, format!("the daemon closed the connection on {}", path.display())).help(
         "hearthd was stopped or restarted, or refused this user (only root and members of the group haclient may ask)",
     )
+}
+
+pub(crate) fn said(reply: Reply) -> Result<Exit, Trouble> {
+    let Reply::Done { text, took_ms, notes } = reply else { return Err(misplaced(&reply)) };
+    let (text, below) = text.split_once('\n').unwrap_or((&text, ""));
+    let colon = if below.is_empty() { "" } else { ":" };
+    let mut lines = format!("{} ({}){colon}\n", clean(text.trim_end_matches(['.', ':'])), clock::span_ms(took_ms));
+    if !below.is_empty() {
+        lines.push_str(&format!("{}\n", clean_lines(below)));
+    }
+    for note in notes {
+        // A complaint about a file says itself what it is.
+        let shown = if note.trim_end().contains('\n') { clean_lines(&note) } else { format!("note: {}", clean(&note)) };
+        lines.push_str(&format!("{shown}\n"));
+    }
+    write_out(&lines)?;
+    Ok(Exit::Done)
 }
 
 /// An answer that does not belong to the question.

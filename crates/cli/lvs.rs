@@ -1,18 +1,15 @@
 //! `hearth lvs` and `hearth realserver`: virtual servers of this machine, and the machines behind them.
 
+use crate::drain::{drain, weigh};
 use crate::page::{clean_lines, write_out};
 use crate::roll::{self, RollOptions};
 use crate::trouble::{Exit, Trouble};
 use clap::{Args, Subcommand};
-use hearth_control::{BalanceReply, BalanceRequest};
 use hearth_runtime::director::listing::{self, Numbers};
-use hearth_runtime::director::{ask_all, real_server, views};
-use std::net::{IpAddr, SocketAddr};
+use hearth_runtime::director::{real_server, views};
+use std::net::IpAddr;
 use std::path::Path;
-use std::time::{Duration, Instant};
-
-/// Between two looks at the connections of a server that is drained.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+use std::time::Duration;
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -143,55 +140,6 @@ fn show(run: &Path, options: &LvsOptions) -> Result<Exit, Trouble> {
     }
     write_out(&(clean_lines(&text) + "\n"))?;
     Ok(Exit::Done)
-}
-
-/// Tells every director of this machine that has the server.
-pub(crate) fn weigh(run: &Path, server: &str, weight: Option<u16>) -> Result<Exit, Trouble> {
-    let request = BalanceRequest::Weight { server: server.to_owned(), weight };
-    let (mut done, mut refused, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
-    for (name, answer) in ask_all(run, &request) {
-        match answer {
-            Ok(BalanceReply::Done { text }) => done.push(format!("{name}: {text}")),
-            Ok(BalanceReply::Refused { reason }) => refused.push(reason),
-            Ok(BalanceReply::View { .. }) => {}
-            Err(error) => unknown.push(format!("{name}: {error}")),
-        }
-    }
-    if !unknown.is_empty() {
-        let text = [done, unknown].concat().join("\n");
-        return Err(Trouble::new(Exit::False, text)
-            .help("not every director confirmed the change; see `hearth lvs`, then retry"));
-    }
-    if done.is_empty() {
-        let why =
-            if refused.is_empty() { "no virtual servers are kept on this machine".into() } else { refused.join("\n") };
-        return Err(Trouble::new(Exit::False, why).help("`hearth lvs` shows them; name a server as it stands there"));
-    }
-    let text = format!("{}\nOrders count on this machine: give the same one on the other director.", done.join("\n"));
-    write_out(&(clean_lines(&text) + "\n"))?;
-    Ok(Exit::Done)
-}
-
-/// Takes no new connections to a server, and waits for the end of those that it has.
-pub(crate) fn drain(run: &Path, server: &str, within: Option<Duration>) -> Result<Exit, Trouble> {
-    weigh(run, server, Some(0))?;
-    let whole = server.parse::<SocketAddr>().ok();
-    let ip = server.trim_matches(['[', ']']).parse::<IpAddr>().ok();
-    let is_it = |address: &SocketAddr| Some(*address) == whole || Some(address.ip()) == ip;
-    let began = Instant::now();
-    loop {
-        let table = listing::table().map_err(|error| Trouble::new(Exit::Error, error.to_string()))?;
-        let left = listing::connections(&table, is_it);
-        if left == 0 {
-            write_out(&format!("{server} has no connection left.\n"))?;
-            return Ok(Exit::Done);
-        }
-        if within.is_some_and(|within| began.elapsed() >= within) {
-            return Err(Trouble::new(Exit::False, format!("{server} still has {left} connections"))
-                .help("it gets no new ones; ask again, or end them on the server itself"));
-        }
-        std::thread::sleep(LOOK_AGAIN);
-    }
 }
 
 /// Makes this machine a real server, ends that, or says what is wrong.

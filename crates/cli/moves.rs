@@ -4,10 +4,9 @@ use crate::args::{
     AlertTestOptions, ConfirmOffOptions, FenceOptions, MaintenanceOptions, MoveOptions, MoveToOptions, NodeAddOptions,
     NodeRemoveOptions, StopOptions, WaitOptions,
 };
-use crate::clock;
-use crate::connection::{Connection, Heard, PATIENCE, closed, misplaced};
+use crate::connection::{Connection, Heard, PATIENCE, closed, misplaced, said};
 use crate::lvs::run_folder;
-use crate::page::{Look, clean, clean_lines, write_out};
+use crate::page::{Look, clean, write_out};
 use crate::setup::join;
 use crate::trouble::{Exit, Trouble};
 use hearth_control::{BalanceRequest, NodeView, Reply, Request, Which};
@@ -209,21 +208,4 @@ fn given(socket: &Path, request: &Request, within: Duration) -> Result<Reply, Tr
                 .help("`hearth status` shows how far it is, `hearth timeline --follow` what happens"))
         }
     }
-}
-
-pub(crate) fn said(reply: Reply) -> Result<Exit, Trouble> {
-    let Reply::Done { text, took_ms, notes } = reply else { return Err(misplaced(&reply)) };
-    let (text, below) = text.split_once('\n').unwrap_or((&text, ""));
-    let colon = if below.is_empty() { "" } else { ":" };
-    let mut lines = format!("{} ({}){colon}\n", clean(text.trim_end_matches(['.', ':'])), clock::span_ms(took_ms));
-    if !below.is_empty() {
-        lines.push_str(&format!("{}\n", clean_lines(below)));
-    }
-    for note in notes {
-        // A complaint about a file says itself what it is.
-        let shown = if note.trim_end().contains('\n') { clean_lines(&note) } else { format!("note: {}", clean(&note)) };
-        lines.push_str(&format!("{shown}\n"));
-    }
-    write_out(&lines)?;
-    Ok(Exit::Done)
 }

@@ -1,6 +1,6 @@
 //! `hearth lvs roll`: a command on every real server, one after the other, while their clients notice nothing.
 
-use crate::lvs::{drain, weigh};
+use crate::drain::{drain, weigh};
 use crate::page::{clean_lines, write_out};
 use crate::trouble::{Exit, Trouble};
 use clap::Args;

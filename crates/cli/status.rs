@@ -1,15 +1,37 @@
 //! `hearth status`.
 
-use crate::args::StatusOptions;
 use crate::connection::{Connection, PATIENCE, ask, misplaced, next_status};
 use crate::lvs::run_folder;
 use crate::page::{Look, write_out};
 use crate::remote::fleet;
 use crate::trouble::{Exit, Trouble};
 use crate::view::{Part, directors, status_text};
+use clap::Args;
 use hearth_control::{Reply, Request, Status};
 use hearth_runtime::director::views;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, Default, Args)]
+pub(crate) struct StatusOptions {
+    /// Print it as JSON; with --watch one line each time
+    #[arg(long, short)]
+    pub(crate) json: bool,
+    /// Show it again at each change
+    #[arg(long, short)]
+    pub(crate) watch: bool,
+    /// Show only what is not as it should be
+    #[arg(long, short, conflicts_with = "json")]
+    pub(crate) failed: bool,
+    /// Exit with 0 if all is well, 1 if degraded, 2 if something that should run does not
+    #[arg(long, conflicts_with = "watch")]
+    pub(crate) exit_code: bool,
+    /// Show one line for each cluster of a list, worst first; asks them over your own ssh
+    #[arg(long, conflicts_with_all = ["watch", "failed"])]
+    pub(crate) all_clusters: bool,
+    /// That list [default: ~/.config/hearth/clusters, else /etc/ha.d/clusters]
+    #[arg(long, value_name = "FILE", requires = "all_clusters")]
+    pub(crate) clusters: Option<PathBuf>,
+}
 
 /// Shows the status once, or again at each change.
 pub(crate) fn run(socket: &Path, options: &StatusOptions, look: &Look) -> Result<Exit, Trouble> {

@@ -6,7 +6,7 @@ use super::merge::{Difference, How, differences, merged};
 use super::plan::Plan;
 use super::text::{Key, lines_of, updated, with};
 use super::{ChangeOptions, read};
-use crate::connection::{Connection, Heard, PATIENCE};
+use crate::connection::{Connection, Heard, PATIENCE, said};
 use crate::page::{clean, write_out};
 use crate::trouble::{Exit, Trouble};
 use hearth_config::{Complaint, Config, FileKind, Level, Sources, crm_digest, other_device, parse, without_devices};
@@ -51,9 +51,9 @@ struct Checked {
 
 /// The text of a file in crm syntax; of XML its translation.
 fn text_of(path: &Path) -> Result<(String, String), Trouble> {
-    let (name, text) = crate::simulate::text_of(path)?;
+    let (name, text) = crate::crm_file::text_of(path)?;
     match text.trim_start().starts_with('<') {
-        true => Ok((name, crate::simulate::translated(path, &text)?)),
+        true => Ok((name, crate::crm_file::translated(path, &text)?)),
         false => Ok((name, text)),
     }
 }
@@ -326,7 +326,7 @@ impl<'a> Change<'a> {
             };
             match reply {
                 Reply::Overtaken => self.take_over_theirs()?,
-                reply => return crate::moves::said(reply),
+                reply => return said(reply),
             }
         }
         Err(Trouble::new(Exit::Error, "others change resources.crm all the time: nothing was changed")

@@ -121,7 +121,7 @@ pub(crate) fn run(socket: &Path, command: &ConfigureCommand) -> Result<Exit, Tro
         ConfigureCommand::Remove { how, ids } => change::remove(socket, ids, how),
         ConfigureCommand::Role { id, role, directory } => change::role(socket, id, role, directory),
         ConfigureCommand::FromHaresources { directory } => haresources::from_haresources(directory),
-        ConfigureCommand::ToCrm { file } => crate::simulate::translate(file),
+        ConfigureCommand::ToCrm { file } => crate::crm_file::translate(file),
     }
 }
 

@@ -1,10 +1,9 @@
 //! `crm_mon`: Pacemaker's monitor.
 
 use super::monitor;
-use crate::args::StatusOptions;
 use crate::connection::PATIENCE;
 use crate::page::{Look, write_out};
-use crate::status;
+use crate::status::{self, StatusOptions};
 use crate::trouble::{Exit, Trouble};
 use crate::web;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,7 @@
 //! The outcome as JSON: `placement` is resource, node, role.
 
-use super::file::File;
 use super::{Outcome, SimulateOptions};
+use crate::crm_file::File;
 use hearth_placement::{Placement, Simulation, Step};
 use serde_json::{Map, Value, json};
 

@@ -1,18 +1,16 @@
 //! `hearth simulate` and `hearth why-not`: where Pacemaker would run what a file of crm syntax describes, and what speaks
 //! against a node there or in the cluster that runs.
 
-mod file;
 mod json;
 mod reasons;
 mod table;
 
 use crate::configure::Before;
 use crate::connection::PATIENCE;
+use crate::crm_file::{self, File};
 use crate::page::{Look, write_out};
 use crate::trouble::{Exit, Trouble};
 use clap::Args;
-use file::File;
-pub(crate) use file::text_of;
 use hearth_placement::{Placement, Refusal, Simulation, Step};
 use std::path::{Path, PathBuf};
 
@@ -92,7 +90,7 @@ fn play<'a>(options: &SimulateOptions, file: &'a File) -> Result<(Simulation<'a>
 
 /// Shows where everything would run.
 pub(crate) fn run(options: &SimulateOptions, look: &Look) -> Result<Exit, Trouble> {
-    let file = file::read(&options.config)?;
+    let file = crm_file::read(&options.config)?;
     let (simulation, outcome) = play(options, &file)?;
     if options.json {
         write_out(&json::text(options, &file, &simulation, &outcome))?;
@@ -105,7 +103,7 @@ pub(crate) fn run(options: &SimulateOptions, look: &Look) -> Result<Exit, Troubl
 /// Lists what speaks for and against a node.
 pub(crate) fn why_not(socket: &Path, options: &WhyNotOptions, look: &Look) -> Result<Exit, Trouble> {
     if let Some(path) = &options.config {
-        let file = file::read(path)?;
+        let file = crm_file::read(path)?;
         let simulation = Simulation::start(&file.model, &file.assumed.nodes);
         let placement = simulation.placement();
         let runs_on = |member: &str| -> Vec<String> {
@@ -116,30 +114,9 @@ pub(crate) fn why_not(socket: &Path, options: &WhyNotOptions, look: &Look) -> Re
     }
     let status = crate::status::fetch(socket, PATIENCE)?;
     let text = crate::configure::written(&options.directory)?;
-    let file = file::of_text(options.directory.join("resources.crm").display().to_string(), &text)?;
+    let file = crm_file::of_text(options.directory.join("resources.crm").display().to_string(), &text)?;
     let before = Before::of(&status);
     let runs_on = |member: &str| before.runs_on(&file.model, member);
     write_out(&reasons::text(options, &file, &before.present(&file.model).why(), runs_on, look)?)?;
     file.verdict()
-}
-
-/// `hearth configure to-crm`: the file in crm syntax.
-pub(crate) fn translate(path: &std::path::Path) -> Result<Exit, Trouble> {
-    let file = file::read(path)?;
-    write_out(&in_crm_syntax(&file))?;
-    file.verdict()
-}
-
-/// XML in crm syntax; refused if anything of it is wrong.
-pub(crate) fn translated(path: &std::path::Path, text: &str) -> Result<String, Trouble> {
-    let file = file::of_text(path.display().to_string(), text)?;
-    file.verdict()?;
-    Ok(in_crm_syntax(&file))
-}
-
-fn in_crm_syntax(file: &File) -> String {
-    let mut model = file.model.clone();
-    // What was only assumed so that something runs is none of the file.
-    model.units.retain(|unit| !unit.id().at.is_empty());
-    hearth_placement::write(&model)
 }

@@ -1,7 +1,7 @@
 //! What speaks for and against a node, in words.
 
 use super::WhyNotOptions;
-use super::file::File;
+use crate::crm_file::File;
 use crate::page::{Look, Page, Tone};
 use crate::trouble::{Exit, Trouble};
 use hearth_placement::{Held, Line, Reason, Score, Why};

@@ -1,8 +1,8 @@
 //! The outcome for people: each resource with its node and what decided.
 
-use super::file::File;
 use super::reasons::{held, source};
 use super::{Outcome, SimulateOptions};
+use crate::crm_file::File;
 use crate::page::{Look, Page, Tone};
 use hearth_placement::{Level, Placement, Role, Score, Simulation, State, Why};
 

@@ -1,9 +1,9 @@
 //! What the page shows, kept current: one connection to the daemon however many look.
 
 use super::daemon::{Connection, Daemon, PATIENCE};
-use super::fleet::{Fleet, Member};
-use super::page;
-use hearth_control::{Request, Status, TimelineEvent};
+use super::fleet::Fleet;
+use super::page::{self, View};
+use hearth_control::Request;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -12,19 +12,6 @@ use tokio::sync::{Notify, watch};
 /// Until the daemon is asked again that did not answer; also the age of delays and losses on the page.
 const AGAIN: Duration = Duration::from_secs(1);
 const REFRESH: Duration = Duration::from_secs(5);
-
-/// All that is on the page.
-#[derive(Clone, Debug)]
-pub(crate) struct View {
-    /// The status, or why there is none.
-    pub(crate) status: Result<Status, String>,
-    /// Oldest first.
-    pub(crate) events: Vec<TimelineEvent>,
-    /// Other clusters, worst first.
-    pub(crate) fleet: Vec<Member>,
-    /// When, milliseconds since 1970.
-    pub(crate) wall_ms: u64,
-}
 
 /// The changing part of the page, kept current while a browser is watching.
 #[derive(Clone)]

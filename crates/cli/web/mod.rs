@@ -56,6 +56,6 @@ pub(crate) fn run(socket: &Path, options: WebOptions) -> Result<Exit, Trouble> {
 /// The page as a file of its own that does not change: no script, its style within.
 pub(crate) fn still(status: Status) -> String {
     let wall_ms = status.wall_ms;
-    let view = live::View { status: Ok(status), events: Vec::new(), fleet: Vec::new(), wall_ms };
+    let view = page::View { status: Ok(status), events: Vec::new(), fleet: Vec::new(), wall_ms };
     page::still(page::main(&view).as_str())
 }

@@ -3,13 +3,25 @@
 use super::failover::{Failover, failovers};
 use super::fleet::Member;
 use super::html::Html;
-use super::live::View;
 use super::map::map;
 use crate::clock::{local, span_ms};
 use crate::view::{Window, percent};
 use hearth_control::{GroupView, ServedView, Status, TimelineEvent};
 use jiff::Zoned;
 use jiff::tz::TimeZone;
+
+/// All that is on the page.
+#[derive(Clone, Debug)]
+pub(crate) struct View {
+    /// The status, or why there is none.
+    pub(crate) status: Result<Status, String>,
+    /// Oldest first.
+    pub(crate) events: Vec<TimelineEvent>,
+    /// Other clusters, worst first.
+    pub(crate) fleet: Vec<Member>,
+    /// When, milliseconds since 1970.
+    pub(crate) wall_ms: u64,
+}
 
 /// Events on the page; `hearth timeline` shows the others.
 const EVENTS: usize = 60;

@@ -1,5 +1,6 @@
-//! The file that is simulated: read, complained about, and completed by what has to be assumed.
+//! A file in crm syntax or XML: read, complained about, and completed by what has to be assumed.
 
+use crate::page::write_out;
 use crate::trouble::{Exit, Trouble};
 use crate::view::counted;
 use hearth_placement::{Assumed, Complaint, Level, Model, Places, assume, read as parse};
@@ -15,13 +16,13 @@ const LARGEST: u64 = 16 << 20;
 const MOST: usize = 20_000_000;
 
 /// A file with everything that is known of it.
-pub(super) struct File {
+pub(crate) struct File {
     /// As it was named.
-    pub(super) name: String,
-    pub(super) model: Model,
-    pub(super) assumed: Assumed,
+    pub(crate) name: String,
+    pub(crate) model: Model,
+    pub(crate) assumed: Assumed,
     /// Each with line and column.
-    pub(super) complaints: Vec<(usize, usize, Complaint)>,
+    pub(crate) complaints: Vec<(usize, usize, Complaint)>,
     /// Where each line begins, to find one again.
     starts: Vec<usize>,
 }
@@ -35,13 +36,13 @@ pub(crate) fn text_of(path: &Path) -> Result<(String, String), Trouble> {
 }
 
 /// Reads a file. What is wrong with it is said on stderr; what is left of it is taken.
-pub(super) fn read(path: &Path) -> Result<File, Trouble> {
+pub(crate) fn read(path: &Path) -> Result<File, Trouble> {
     let (name, text) = text_of(path)?;
     of_text(name, &text)
 }
 
 /// The same of a text.
-pub(super) fn of_text(name: String, text: &str) -> Result<File, Trouble> {
+pub(crate) fn of_text(name: String, text: &str) -> Result<File, Trouble> {
     let (mut model, complaints) = parse(text);
     let now = jiff::Zoned::now();
     model.tell_time(now.timestamp().as_second(), i64::from(now.offset().seconds()));
@@ -93,7 +94,7 @@ fn bytes(path: &Path, name: &str) -> Result<Vec<u8>, Trouble> {
 
 impl File {
     /// Exit code: whether the file itself is right.
-    pub(super) fn verdict(&self) -> Result<Exit, Trouble> {
+    pub(crate) fn verdict(&self) -> Result<Exit, Trouble> {
         let errors = self.complaints.iter().filter(|(_, _, it)| it.level == Level::Error).count();
         if errors == 0 {
             return Ok(Exit::Done);
@@ -103,12 +104,12 @@ impl File {
     }
 
     /// The line of an offset.
-    pub(super) fn line(&self, offset: usize) -> usize {
+    pub(crate) fn line(&self, offset: usize) -> usize {
         self.starts.partition_point(|start| *start <= offset)
     }
 
     /// What hearthd would not run, or in another way: line, and what to know.
-    pub(super) fn beyond_hearthd(&self) -> Vec<(usize, String)> {
+    pub(crate) fn beyond_hearthd(&self) -> Vec<(usize, String)> {
         let beyond = self.model.beyond_hearthd().into_iter().map(|beyond| {
             let help = if beyond.help.is_empty() { String::new() } else { format!(" ({})", beyond.help) };
             (self.line(beyond.at.start), format!("{}{help}", beyond.title))
@@ -121,4 +122,25 @@ impl File {
         found.sort();
         found
     }
+}
+
+/// `hearth configure to-crm`: the file in crm syntax.
+pub(crate) fn translate(path: &Path) -> Result<Exit, Trouble> {
+    let file = read(path)?;
+    write_out(&in_crm_syntax(&file))?;
+    file.verdict()
+}
+
+/// XML in crm syntax; refused if anything of it is wrong.
+pub(crate) fn translated(path: &Path, text: &str) -> Result<String, Trouble> {
+    let file = of_text(path.display().to_string(), text)?;
+    file.verdict()?;
+    Ok(in_crm_syntax(&file))
+}
+
+fn in_crm_syntax(file: &File) -> String {
+    let mut model = file.model.clone();
+    // What was only assumed so that something runs is none of the file.
+    model.units.retain(|unit| !unit.id().at.is_empty());
+    hearth_placement::write(&model)
 }
