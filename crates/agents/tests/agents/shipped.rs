@@ -253,20 +253,21 @@ fn portblock_blocks_and_lifts() {
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn ipsrcaddr_sets_the_source_of_the_default_route() {
+fn ipsrcaddr_sets_the_source_of_the_default_route_and_the_local_network() {
     in_own_network(async {
         let site = Site::new();
-        let said = message(site.run(heartbeat(OpAction::Start, "IPsrcaddr", &["10.77.0.50"])).await);
-        assert!(said.contains("no default route"), "{said}");
         assert!(shell("ip addr add 10.77.0.1/24 dev v0 && ip route add default via 10.77.0.254 dev v0 metric 7"));
         let said = message(site.run(heartbeat(OpAction::Start, "IPsrcaddr", &["10.77.0.50"])).await);
         assert!(said.contains("not an address of this node"), "{said}");
         assert!(shell("ip addr add 10.77.0.50/24 dev v0"));
-        let before = says("ip route show default");
+        let before = says("ip route");
         goes_round(&site, "IPsrcaddr", &["10.77.0.50"]).await;
-        assert_eq!(says("ip route show default"), before, "the route is as it was");
+        assert_eq!(says("ip route"), before, "the routes are as they were");
         site.run(heartbeat(OpAction::Start, "IPsrcaddr", &["10.77.0.50"])).await;
         assert!(says("ip route get 192.0.2.1").contains("src 10.77.0.50"));
+        assert!(says("ip route get 10.77.0.9").contains("src 10.77.0.50"));
+        assert!(shell("ip addr del 10.77.0.50/24 dev v0"));
+        assert_eq!(says("ip route"), before, "the node keeps its routes when the address expires");
 
         let v6 = "ip addr add fd77::1/64 dev v0 nodad; ip addr add fd77::50/64 dev v0 nodad; \
                   ip -6 route add default via fd77::fe dev v0";
