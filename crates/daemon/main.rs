@@ -3,7 +3,7 @@
 mod options;
 
 use clap::Parser;
-use hearth_runtime::{Folders, configuration, hurry, run, supervise};
+use hearth_runtime::{Folders, configuration, hurry, run, supervise, wait_for_names};
 use options::Options;
 use std::process::{Command, ExitCode};
 use std::time::Instant;
@@ -51,8 +51,13 @@ fn daemon(options: Options) -> ExitCode {
     if !options.check {
         hurry();
     }
-    let config = match configuration(&folders, options.node.as_deref()) {
-        Ok((config, notes)) => {
+    let node = options.node.as_deref();
+    let read = if options.check { configuration(&folders, node).map(Some) } else { wait_for_names(&folders, node) };
+    let config = match read {
+        Ok(None) => {
+            return supervise::end(began, options.supervised, Ok("stopped while waiting for host names".into())).into();
+        }
+        Ok(Some((config, notes))) => {
             eprint!("{notes}");
             config
         }

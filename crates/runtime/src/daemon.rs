@@ -97,7 +97,11 @@ pub(crate) fn sources(folders: &Folders, node: Option<&str>) -> Result<Sources, 
 
 /// What they say, with warnings and notes.
 pub(crate) fn parsed(sources: &Sources, folders: &Folders) -> Result<(Config, String), DaemonError> {
-    let parsed = hearth_config::parse(sources, &System::new(&folders.config));
+    evaluated(sources, hearth_config::parse(sources, &System::new(&folders.config)))
+}
+
+/// Returns the configuration with its rendered warnings, or all diagnostics if any is an error.
+pub(crate) fn evaluated(sources: &Sources, parsed: hearth_config::Parsed) -> Result<(Config, String), DaemonError> {
     let text = files::render(sources, &parsed.complaints, false);
     parsed.config.iter().for_each(crate::control::hidden::learn_secrets);
     match parsed.config {

@@ -39,6 +39,7 @@ mod pings;
 mod recorder;
 mod refused;
 mod reload;
+mod resolution;
 mod rhythm;
 mod rounds;
 #[cfg(test)]
@@ -66,6 +67,7 @@ pub use fence_timeouts::read_fence_timeouts;
 pub use fences::foreseen as foreseen_fences;
 pub use hearth_agents::http;
 pub use hearth_net::{Cut, Snapshot};
+pub use resolution::wait_for_names;
 pub use self_fence::refusal as self_fence_refusal;
 pub use stalls::{kernel_step, longest_stall};
 pub use urgent::hurry;

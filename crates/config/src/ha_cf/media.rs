@@ -198,7 +198,7 @@ impl Reader<'_> {
             Err(why) => (why, Vec::new()),
         };
         let wrong = error("unresolvable", word.span.clone(), format!("`{}` cannot be resolved: {why}", word.text));
-        self.report.push(wrong.help("write the address itself: names may be gone when they are needed most"));
+        self.report.push(wrong.help("write the address instead: at startup hearthd waits until the name resolves"));
         found
     }
 

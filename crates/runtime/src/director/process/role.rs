@@ -15,6 +15,10 @@ use std::io::{self, ErrorKind};
 impl Process {
     /// Handles a start command.
     pub(super) async fn start(&mut self) -> Result<String, String> {
+        if self.unread.is_some() {
+            // A host name in the file may not have resolved when this process started.
+            self.reload().await?;
+        }
         let result = self.install();
         if !self.translated.is_empty() {
             // A FULLNAT connection is reset if its real server sends a packet before the translation is restored.
