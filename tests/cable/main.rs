@@ -8,6 +8,7 @@
 //! Needs root and namespaces, and fails without them.
 
 mod absent;
+mod addresses;
 mod alert;
 mod bench;
 mod beside;

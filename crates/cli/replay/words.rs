@@ -22,6 +22,7 @@ pub(crate) fn input(input: &Input) -> String {
         Input::CarrierChanged { interface, carrier } => format!("carrier of {interface}: {carrier:?}"),
         Input::AddressHome { resource, interface: Some(interface) } => format!("{resource} belongs on {interface}"),
         Input::AddressHome { resource, interface: None } => format!("{resource} belongs on no interface"),
+        Input::ForeignAddresses(all) => format!("this node has {} virtual IPs that Hearth did not add", all.len()),
         Input::ProcessEnded { resource } => format!("{resource} may have changed, or one of its processes has ended"),
         Input::Watched { resource } => format!("{resource} is watched from its present operation on"),
         Input::PingAnswered { target, .. } => format!("ping node {target} answered"),

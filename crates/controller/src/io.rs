@@ -64,6 +64,8 @@ pub enum Input {
         /// Interface, none if the machine has none for it.
         interface: Option<String>,
     },
+    /// All virtual IPs that this node has although Hearth did not add them; sent on change, before the addresses are probed.
+    ForeignAddresses(BTreeMap<ResourceId, crate::ForeignAddress>),
     /// An ICMP echo answer with our payload.
     PingAnswered {
         /// Name of the target or group.

@@ -45,7 +45,7 @@ pub use effects::event::{Event, EventId, Severity};
 pub use hearth_cib::{CLEAN_WHEN_OFF_FROM, FENCED_FROM, MemberState, NodeRecord, Record, Voter};
 pub use hearth_executor::AddressChange;
 pub use hearth_ledger::Draft;
-pub use hearth_scheduler::Wished;
+pub use hearth_scheduler::{ForeignAddress, Wished};
 pub use io::{Carrier, Input, Output};
 pub use later::Later;
 pub use lease::batched::{PulseStep, Pulsed};

@@ -42,6 +42,9 @@ pub struct Executor {
     /// Whether the wire is clear, of those that were asked for.
     pub(crate) wire: BTreeMap<ResourceId, Result<(), Option<String>>>,
     pub(crate) need_wire: BTreeSet<ResourceId>,
+    /// Addresses that a node already has, each with the reason for waiting.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) foreign: BTreeMap<ResourceId, String>,
     pub(crate) adoptable: BTreeMap<ResourceId, StartedResource>,
     pub(crate) started: StartedList,
     /// What had failed under the daemon before us and waits for people, until the record can be told.
@@ -86,6 +89,7 @@ impl Executor {
             probes_done: None,
             wire: BTreeMap::new(),
             need_wire: BTreeSet::new(),
+            foreign: BTreeMap::new(),
             adoptable: BTreeMap::new(),
             started: StartedList::default(),
             failed_before: BTreeMap::new(),
@@ -138,6 +142,7 @@ impl Executor {
             }
             ExecutorInput::AddressChanged { resource, change } => self.disturbed(now, &resource, change, out),
             ExecutorInput::AddressHome { resource, present } => self.address_home(now, &resource, present),
+            ExecutorInput::ForeignAddresses(foreign) => self.set_foreign(foreign),
             ExecutorInput::ProcessEnded { resource } => self.process_ended(now, &resource),
             ExecutorInput::Watched { resource } => {
                 if let Some(op) = self.resources.get_mut(&resource).and_then(|it| it.op.as_mut()) {
@@ -198,6 +203,11 @@ impl Executor {
     /// every so often.
     pub fn unconfirmed_reports(&self) -> impl Iterator<Item = &OutgoingReport> {
         self.outbox.unconfirmed()
+    }
+
+    /// Returns the last value of [`ExecutorInput::ForeignAddresses`].
+    pub fn foreign_addresses(&self) -> &BTreeMap<ResourceId, String> {
+        &self.foreign
     }
 
     /// A resource on this node.
@@ -274,9 +284,13 @@ impl Executor {
     /// A specification that is equal is not replaced: nothing that runs by it is touched.
     fn take_specs(&mut self, record: &Record) {
         self.resources.values_mut().for_each(|it| it.in_model = false);
+        let is_reconfigured = self.probes_done.is_some();
         for group in &record.model.groups {
             for (position, spec) in group.resources.iter().enumerate() {
+                let is_new = is_reconfigured && !self.resources.contains_key(&spec.id);
                 let it = self.known(spec, &group.id);
+                // No other node has had time to report that it already has a newly configured address.
+                it.wire_owed |= is_new && it.is_address();
                 it.in_model = true;
                 it.group = group.id.clone();
                 it.position = position;
@@ -384,6 +398,16 @@ impl Executor {
             }
             it.home = present;
         }
+    }
+
+    /// A conflict also ends when the node that has the address goes silent, so the network is probed before the next start.
+    fn set_foreign(&mut self, foreign: BTreeMap<ResourceId, String>) {
+        for id in core::mem::replace(&mut self.foreign, foreign).keys() {
+            if let Some(it) = self.resources.get_mut(id) {
+                it.wire_owed = true;
+            }
+        }
+        self.rouse();
     }
 
     /// What that means is for its monitor, or for a look at it, to say.

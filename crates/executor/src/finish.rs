@@ -86,7 +86,7 @@ impl Executor {
                 // Wanted and not there: it ended without us. What runs behind it in the group leans on nothing, and an
                 // address may have been taken by another since.
                 it.restarting = wanted && !it.is_address();
-                it.wire_owed = wanted && it.is_address();
+                it.wire_owed |= wanted && it.is_address();
                 it.left_off = wanted && in_maintenance;
                 return;
             }

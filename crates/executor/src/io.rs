@@ -106,6 +106,8 @@ pub enum ExecutorInput<'a> {
         /// Whether there is one.
         present: bool,
     },
+    /// All addresses that must not be added because a node already has them, each with the reason.
+    ForeignAddresses(BTreeMap<ResourceId, String>),
     /// From the end of the operation that is under way the driver looks after a resource by itself: no look is due until it
     /// says that something is new.
     Watched {

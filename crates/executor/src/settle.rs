@@ -268,6 +268,9 @@ impl Executor {
         if it.state == State::Gone {
             return None;
         }
+        if let Some(reason) = self.foreign.get(id) {
+            return Some(reason.clone());
+        }
         let node = self.record.as_ref().and_then(|record| admitted(record, &self.local, self.incarnation));
         if node.is_none_or(|node| node.member != MemberState::Admitted) {
             return Some("this node has not joined yet".into());

@@ -132,6 +132,8 @@ fn has_event(input: &ExecutorInput<'_>) -> bool {
         ExecutorInput::ProcessEnded { .. } => false,
         // It only puts off looks that find nothing.
         ExecutorInput::Watched { .. } => false,
+        // It only delays a start.
+        ExecutorInput::ForeignAddresses(_) => false,
         // Of copies that want it alone.
         ExecutorInput::CopiesTold { .. } => false,
         // From configuration; and what the machine begins with.

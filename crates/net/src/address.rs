@@ -1,6 +1,10 @@
 //! Start, stop, probe and monitor of an address over netlink, with a kernel lifetime (R-LEASE-11).
 
+mod ownership;
+mod precedence;
 mod renewal;
+
+pub use ownership::is_a_daemons;
 
 use super::held::{Held, HeldAddress};
 use super::link::{Address, Link, MADE_BY, Snapshot};
@@ -20,9 +24,6 @@ use std::time::{Duration, Instant};
 
 /// The kernel's limit for a label, its closing zero included.
 const LABEL: usize = 16;
-/// An address without a maker's number that lives no longer was put there by a hearthd, which gives it little more than
-/// deadtime; the machine's own have no end, or one that DHCP counts in hours.
-const LONGEST: Duration = Duration::from_secs(600);
 /// The native agent of IPaddr, IPaddr2 and IPv6addr. All calls take microseconds; any thread may make them.
 #[derive(Debug)]
 pub struct AddressAgent {
@@ -32,6 +33,8 @@ pub struct AddressAgent {
     held: Held,
     /// Looked for when they were to be renewed, and not found: they come by a start, if at all.
     absent: Mutex<BTreeSet<IpAddr>>,
+    /// Addresses that hearthd has added and not removed yet, for kernels that store no protocol number.
+    added: Mutex<BTreeSet<IpAddr>>,
     lists: Arc<Mirror>,
     pub(super) handover: Handover,
     /// What was renewed last.
@@ -45,8 +48,8 @@ impl AddressAgent {
         let renewals = Netlink::open(SockProtocol::NetlinkRoute, 0)?;
         let held = Held::changed_by(netlink.port(), renewals.port());
         let lists = Arc::new(Mirror::without(renewals.port())?);
-        let (absent, handover, renewed) = Default::default();
-        Ok(AddressAgent { netlink, renewals, held, absent, lists, handover, renewed })
+        let (absent, added, handover, renewed) = Default::default();
+        Ok(AddressAgent { netlink, renewals, held, absent, added, lists, handover, renewed })
     }
 
     /// The kernel's lists, as this agent sees them.
@@ -110,31 +113,19 @@ impl AddressAgent {
         }
     }
 
-    /// Whether this daemon or one before it put the address there. Any other is the machine's own, named by mistake or
-    /// added by hand: it is neither taken over nor taken away, or the machine could lose its network.
-    pub(super) fn is_ours(&self, address: &Address) -> bool {
-        self.held.lock().get(&address.ip).is_some_and(|held| held.index == address.index) || is_a_daemons(address)
-    }
-
-    /// The route that the kernel would otherwise make, and end with the address.
+    /// Adds the route that the kernel was told not to add, unless the route of an own address covers the network.
     fn reach_neighbours(&self, ip: IpAddr, held: &HeldAddress) -> Result<(), String> {
-        let IpAddr::V6(ip) = ip else { return Ok(()) };
-        onlink::add(&self.netlink, ip, held.prefix, held.index)
+        let source = held.overlapping.filter(|(_, prefix)| *prefix > held.prefix).map(|(own, _)| own);
+        if ip.is_ipv4() && source.is_none() {
+            return Ok(());
+        }
+        onlink::add(&self.netlink, &Address::new(held.index, ip, held.prefix), source)
             .map_err(|error| format!("no route to the neighbours of {ip}/{} can be made: {error}", held.prefix))
     }
 
-    /// Those of these addresses that this machine has by somebody else's hand.
-    pub fn the_machines_own(&self, ips: &[IpAddr]) -> BTreeSet<IpAddr> {
-        let snapshot = Snapshot::read().unwrap_or_default();
-        let is_own = |ip: &&IpAddr| snapshot.holders(**ip).any(|(address, _)| !self.is_ours(address));
-        ips.iter().filter(is_own).copied().collect()
-    }
-
-    /// Those of these addresses that this machine has as a real server of a director: on lo.
-    pub fn behind_directors(&self, ips: &BTreeSet<IpAddr>) -> BTreeSet<IpAddr> {
-        let snapshot = Snapshot::read().unwrap_or_default();
-        let is_behind = |ip: &&IpAddr| snapshot.holders(**ip).any(|(_, link)| link.is_loopback());
-        ips.iter().filter(is_behind).copied().collect()
+    /// Returns true if this node holds an address that clients reach by an announced route, such as one on loopback.
+    pub fn holds_routed(&self) -> bool {
+        self.held.lock().values().any(|held| held.is_routed)
     }
 
     fn monitor(&self, spec: &AddressSpec, home: Option<u32>, snapshot: &Snapshot) -> Result<bool, String> {
@@ -164,11 +155,7 @@ impl AddressAgent {
     ) -> Result<(), String> {
         self.handover.take_back(spec.ip);
         let snapshot = self.now(spec.ip)?;
-        // A real server has its virtual address on lo, and keeps it there while it is the director (R-LEASE-13).
-        let is_for_lo = spec.interface.as_deref() == Some("lo");
-        let in_the_way =
-            |(address, link): &(&Address, &Link)| !self.is_ours(address) && (is_for_lo || !link.is_loopback());
-        if let Some((address, holder)) = snapshot.holders(spec.ip).find(in_the_way) {
+        if let Some((address, holder)) = self.find_foreign(spec, &snapshot) {
             let (ip, prefix, name) = (spec.ip, address.prefix, &holder.name);
             return Err(format!(
                 "{ip} is an address of this machine already, on {name}, and hearthd did not put it there: it is left alone. Take it \
@@ -193,18 +180,17 @@ impl AddressAgent {
         }
         promote_secondaries(link, spec.ip)?;
         let kept = snapshot.holders(spec.ip).map(|(address, _)| address).find(|address| present(address));
+        let prefix = kept.map_or(prefix, |address| address.prefix);
         let held = HeldAddress {
-            index: link.index,
-            prefix: kept.map_or(prefix, |address| address.prefix),
             label: label(spec, link)?,
             broadcast: broadcast(spec, prefix),
-            valid_until: None,
-            lost: false,
-            changed: false,
+            overlapping: self.overlapping(&snapshot, spec.ip, prefix, link.index),
+            ..HeldAddress::new(link, prefix)
         };
         let mut all = self.held.change();
         not_too_late(spec.ip, not_after)?;
         let before = Instant::now();
+        self.added().insert(spec.ip);
         set(&self.netlink, spec.ip, &held, lifetime)
             .map_err(|error| format!("the kernel refused {}/{} on {}: {error}", spec.ip, held.prefix, link.name))?;
         self.reach_neighbours(spec.ip, &held)?;
@@ -235,14 +221,15 @@ impl AddressAgent {
             promote_secondaries(link, ip)?;
             self.delete(address).map_err(|error| format!("{ip} cannot be taken off {}: {error}", link.name))?;
         }
+        self.added().remove(&ip);
         Ok(was_here)
     }
 
     fn delete(&self, address: &Address) -> io::Result<()> {
-        if let IpAddr::V6(ip) = address.ip
+        if (address.ip.is_ipv6() || address.flags & libc::IFA_F_NOPREFIXROUTE != 0)
             && !self.held.lock().iter().any(|(other, held)| shares_route(address, *other, held))
         {
-            onlink::remove(&self.netlink, ip, address.prefix, address.index)?;
+            onlink::remove(&self.netlink, address)?;
         }
         match request(&self.netlink, libc::RTM_DELADDR, 0, address.ip, address.prefix, address.index, |_| {}) {
             Err(error) if matches!(error.raw_os_error(), Some(libc::EADDRNOTAVAIL | libc::ENODEV)) => Ok(()),
@@ -256,14 +243,6 @@ fn home(lists: &Snapshot, spec: &AddressSpec) -> Option<u32> {
     lists.home(spec).ok().map(|(link, _)| link.index)
 }
 
-/// Whether a hearthd put it there.
-pub fn is_a_daemons(address: &Address) -> bool {
-    match address.made_by {
-        Some(number) => number == MADE_BY_US,
-        None => address.valid.is_some_and(|left| left <= LONGEST),
-    }
-}
-
 /// Whether another address that is held reaches its neighbours by the same route.
 fn shares_route(address: &Address, other: IpAddr, held: &HeldAddress) -> bool {
     other != address.ip
@@ -273,14 +252,17 @@ fn shares_route(address: &Address, other: IpAddr, held: &HeldAddress) -> bool {
 
 fn set(netlink: &Netlink, ip: IpAddr, held: &HeldAddress, lifetime: Option<Duration>) -> io::Result<()> {
     let seconds = lifetime.map_or(u32::MAX, |span| whole_seconds(span).as_secs().min(u64::from(u32::MAX - 1)) as u32);
-    // Preferred as long as valid: a deprecated address would not be chosen as a source while it is ours.
-    let cache: Vec<u8> = [seconds, seconds, 0, 0].iter().flat_map(|value| value.to_ne_bytes()).collect();
+    // An IPv6 address without a preferred lifetime answers as usual, but the kernel does not choose it as a source.
+    let preferred = if ip.is_ipv6() { 0 } else { seconds };
+    let cache: Vec<u8> = [preferred, seconds, 0, 0].iter().flat_map(|value| value.to_ne_bytes()).collect();
     request(netlink, libc::RTM_NEWADDR, CREATE | REPLACE, ip, held.prefix, held.index, |message| {
         message.attribute(libc::IFA_CACHEINFO, &cache);
         if ip.is_ipv6() {
             // R-TAKE-6 has asked the wire already; waiting for the kernel's own question costs a second.
             let flags = libc::IFA_F_NODAD | libc::IFA_F_NOPREFIXROUTE;
             message.attribute(libc::IFA_FLAGS, &flags.to_ne_bytes());
+        } else if held.overlapping.is_some() {
+            message.attribute(libc::IFA_FLAGS, &libc::IFA_F_NOPREFIXROUTE.to_ne_bytes());
         }
         message.attribute(MADE_BY, &[MADE_BY_US]);
         if let Some(broadcast) = held.broadcast {

@@ -11,7 +11,7 @@ use hearth_types::AddressSpec;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::SockProtocol;
-use socket2::{SockFilter, Socket};
+use socket2::Socket;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
@@ -329,14 +329,7 @@ impl<K: Clone + Ord> Inquiry<K> {
     fn round(&mut self) {
         let snapshot = match Snapshot::read_through(&self.netlink) {
             Ok(snapshot) => snapshot,
-            Err(error) => {
-                let trouble = format!("the list of interfaces cannot be read: {error}");
-                for subject in &self.subjects {
-                    let key = subject.question.key.clone();
-                    self.say(AskEvent::Trouble { key, trouble: trouble.clone() });
-                }
-                return;
-            }
+            Err(error) => return self.report_failure(&format!("the list of interfaces cannot be read: {error}")),
         };
         self.own = snapshot.links.values().filter_map(Link::mac).collect();
         let (mut used, mut keys) = (BTreeSet::new(), Vec::new());
@@ -369,6 +362,9 @@ impl<K: Clone + Ord> Inquiry<K> {
         if !link.is_up() || snapshot.carrier(name) == Carrier::Down {
             return Err(format!("{name} has no carrier, so nobody can be asked for {ip} there"));
         }
+        if !link.has_neighbours() {
+            return Ok(true);
+        }
         let hardware = link.mac().ok_or_else(|| {
             format!("{name} is not Ethernet, so nobody can be asked for {ip} there (wire_check no takes it unasked)")
         })?;
@@ -378,7 +374,7 @@ impl<K: Clone + Ord> Inquiry<K> {
         let place = (link.index, if ip.is_ipv4() { ARP } else { IPV6 });
         let failed = |error: io::Error| format!("{ip} cannot be asked for on {name}: {error}");
         if let Entry::Vacant(free) = self.listeners.entry(place) {
-            free.insert(listen(place).map_err(failed)?);
+            free.insert(packet::answer_listener(place).map_err(failed)?);
         }
         used.insert(place);
         let mut targets = vec![ip];
@@ -411,7 +407,7 @@ impl<K: Clone + Ord> Inquiry<K> {
     }
 
     fn read_answers(&mut self) {
-        let mut answers = Vec::new();
+        let (mut answers, mut failure) = (Vec::new(), None);
         for ((index, protocol), socket) in &self.listeners {
             let mut frame = [0; 1514];
             loop {
@@ -421,9 +417,17 @@ impl<K: Clone + Ord> Inquiry<K> {
                         answers.extend(parse(&frame[..length]).map(|(ip, hardware)| (*index, ip, hardware)));
                     }
                     Err(error) if error.raw_os_error() == Some(Errno::EINTR as i32) => {}
-                    Err(_) => break,
+                    // The next round reports an interface that is down.
+                    Err(error) if matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::ENETDOWN)) => break,
+                    Err(error) => {
+                        failure = Some(format!("responses cannot be read: {error}"));
+                        break;
+                    }
                 }
             }
+        }
+        if let Some(trouble) = failure {
+            self.report_failure(&trouble);
         }
         for (_, ip, hardware) in answers {
             if !self.own.contains(&hardware) {
@@ -471,26 +475,13 @@ impl<K: Clone + Ord> Inquiry<K> {
         }
     }
 
+    fn report_failure(&self, trouble: &str) {
+        for subject in &self.subjects {
+            self.say(AskEvent::Trouble { key: subject.question.key.clone(), trouble: trouble.to_owned() });
+        }
+    }
+
     fn say(&self, event: AskEvent<K>) {
         (self.tell)(event);
     }
-}
-
-/// A socket for answers. Of IPv6 only neighbour advertisements are let through, so that a busy interface costs nothing.
-fn listen((index, protocol): (u32, u16)) -> io::Result<Socket> {
-    let socket = packet::listener(index, protocol)?;
-    if protocol == IPV6 {
-        const LOAD_BYTE: u16 = 0x30;
-        const JUMP_EQUAL: u16 = 0x15;
-        const RETURN: u16 = 0x06;
-        socket.attach_filter(&[
-            SockFilter::new(LOAD_BYTE, 0, 0, 20),
-            SockFilter::new(JUMP_EQUAL, 0, 3, libc::IPPROTO_ICMPV6 as u32),
-            SockFilter::new(LOAD_BYTE, 0, 0, 54),
-            SockFilter::new(JUMP_EQUAL, 0, 1, 136),
-            SockFilter::new(RETURN, 0, 0, 0xffff),
-            SockFilter::new(RETURN, 0, 0, 0),
-        ])?;
-    }
-    Ok(socket)
 }

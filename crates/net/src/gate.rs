@@ -84,11 +84,14 @@ impl Gate {
         Gate::open_as(lease, rules::OWNER_PERSIST)
     }
 
-    /// Whether the table stands, whoever made it: one that a dead owner left goes on shutting what nobody ticks.
+    /// Whether the table stands, whoever made it: one that a dead owner left goes on shutting what nobody ticks. If the
+    /// kernel has nf_tables and does not answer, the table may exist, and the result is true.
     pub fn is_left() -> bool {
-        Netlink::open(SockProtocol::NetlinkNetFilter, 0)
-            .and_then(|netlink| ours(&netlink, rules::GET_TABLE, None))
-            .is_ok_and(|tables| !tables.is_empty())
+        let unsupported = [libc::EPROTONOSUPPORT, libc::EOPNOTSUPP, libc::EINVAL, libc::EPERM];
+        match Netlink::open(SockProtocol::NetlinkNetFilter, 0).and_then(|it| ours(&it, rules::GET_TABLE, None)) {
+            Ok(tables) => !tables.is_empty(),
+            Err(error) => error.raw_os_error().is_none_or(|code| !unsupported.contains(&code)),
+        }
     }
 
     /// Opens with those table flags, or with none where the kernel refuses them.

@@ -1,5 +1,6 @@
 //! What this daemon did to addresses, so that the watch can tell it from what others do.
 
+use crate::link::Link;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::Deref;
@@ -29,9 +30,37 @@ pub(crate) struct HeldAddress {
     pub lost: bool,
     /// Somebody set another lifetime, and that was reported.
     pub changed: bool,
+    /// The node's own IPv4 address and prefix length on the same interface, if its network overlaps this one without being
+    /// equal. The address is then added without the kernel's route, which would make it the source for that network.
+    pub overlapping: Option<(IpAddr, u8)>,
+    /// It takes precedence over an own address, and the next renewal will add it again.
+    pub misplaced: bool,
+    /// Clients reach it by a route that a routing daemon announces for as long as the address exists.
+    pub is_routed: bool,
 }
 
 impl HeldAddress {
+    /// Creates the entry for a permanent address on `link`.
+    pub fn new(link: &Link, prefix: u8) -> HeldAddress {
+        HeldAddress {
+            index: link.index,
+            prefix,
+            label: None,
+            broadcast: None,
+            valid_until: None,
+            lost: false,
+            changed: false,
+            overlapping: None,
+            misplaced: false,
+            is_routed: !link.has_neighbours(),
+        }
+    }
+
+    /// Returns true if the address must be set again, however long its lifetime still is.
+    pub fn needs_repair(&self) -> bool {
+        self.lost || self.changed || self.misplaced
+    }
+
     /// Whether a removal now is the end of its lifetime.
     pub fn has_expired(&self, now: Instant) -> bool {
         self.valid_until.is_some_and(|end| now + EARLY >= end)
@@ -40,7 +69,7 @@ impl HeldAddress {
     /// Whether more than `enough` is left of the lifetime that this daemon gave it.
     pub fn is_fresh(&self, now: Instant, enough: Duration) -> bool {
         let left = self.valid_until.map(|end| end.saturating_duration_since(now));
-        !self.lost && !self.changed && left.is_some_and(|left| left > enough)
+        !self.needs_repair() && left.is_some_and(|left| left > enough)
     }
 
     /// Whether a lifetime that the kernel lists is the one that was set.
@@ -106,9 +135,9 @@ mod tests {
     fn expiry_and_foreign_lifetimes_are_told_apart() {
         // R-LEASE-11, R-TAKE-7
         let now = Instant::now();
-        let of = |valid_until| {
-            let (label, broadcast) = (None, None);
-            HeldAddress { index: 2, prefix: 24, label, broadcast, valid_until, lost: false, changed: false }
+        let of = |valid_until| HeldAddress {
+            valid_until,
+            ..HeldAddress::new(&crate::link::tests::link(2, "eth0", None), 24)
         };
         let held = of(Some(now + Duration::from_secs(3)));
         assert!(!held.has_expired(now));

@@ -1,13 +1,15 @@
 //! ICMP echo with a random payload that only the asked can know (R-MEM-9).
 
 use super::packet::checksum;
+use super::source::SourceSelector;
 use nix::errno::Errno;
 use nix::sys::socket::{SockaddrStorage, recvfrom};
-use socket2::{Domain, Protocol, SockAddr, Socket, Type};
+use socket2::{Domain, Protocol, Socket, Type};
 use std::fs::File;
 use std::io::{self, Read};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::sync::{Mutex, PoisonError};
 
 const ECHO_REQUEST: [u8; 2] = [8, 128];
 const ECHO_REPLY: [u8; 2] = [0, 129];
@@ -20,6 +22,7 @@ pub struct Pinger {
     v6: Option<Socket>,
     random: File,
     identifier: u16,
+    sources: Mutex<SourceSelector>,
 }
 
 impl Pinger {
@@ -27,7 +30,13 @@ impl Pinger {
     pub fn new() -> io::Result<Pinger> {
         let v4 = open(Domain::IPV4, Protocol::ICMPV4)?;
         let v6 = open(Domain::IPV6, Protocol::ICMPV6).ok();
-        Ok(Pinger { v4, v6, random: File::open("/dev/urandom")?, identifier: std::process::id() as u16 })
+        Ok(Pinger {
+            v4,
+            v6,
+            random: File::open("/dev/urandom")?,
+            identifier: std::process::id() as u16,
+            sources: Mutex::default(),
+        })
     }
 
     /// Asks an address; the payload returned identifies the answer.
@@ -48,7 +57,7 @@ impl Pinger {
             IpAddr::V4(_) => &self.v4,
             IpAddr::V6(_) => self.v6.as_ref().ok_or_else(|| io::Error::from(Errno::EAFNOSUPPORT))?,
         };
-        socket.send_to(&packet, &SockAddr::from(SocketAddr::new(to, 0)))?;
+        self.sources.lock().unwrap_or_else(PoisonError::into_inner).send(socket, &packet, SocketAddr::new(to, 0))?;
         Ok(u64::from_be_bytes(payload))
     }
 

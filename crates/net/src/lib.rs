@@ -21,6 +21,7 @@ mod onlink;
 mod packet;
 mod relay;
 mod rules;
+mod source;
 mod sys;
 
 pub use address::AddressAgent;
@@ -36,4 +37,5 @@ pub(crate) use netlink::Netlink as Socket;
 pub use packet::checksum;
 pub use relay::Relay;
 pub use rules::{Cut, octets};
+pub use source::SourceSelector;
 pub use watch::{Loss, NetEvent, Watch};

@@ -103,6 +103,11 @@ impl Link {
         self.flags & libc::IFF_LOOPBACK as u32 != 0
     }
 
+    /// Returns false for loopback, dummy interfaces and tunnels, where no other host can answer ARP or neighbour discovery.
+    pub fn has_neighbours(&self) -> bool {
+        !self.is_loopback() && self.flags & libc::IFF_NOARP as u32 == 0
+    }
+
     /// Its own carrier bit, without a look at what lies below.
     pub fn has_lower_up(&self) -> bool {
         self.is_up() && self.flags & libc::IFF_LOWER_UP as u32 != 0
@@ -134,6 +139,11 @@ pub struct Address {
 }
 
 impl Address {
+    /// Creates a permanent address without flags.
+    pub(crate) fn new(index: u32, ip: IpAddr, prefix: u8) -> Address {
+        Address { index, ip, prefix, flags: 0, valid: None, label: None, made_by: None }
+    }
+
     /// Whether both are one for the kernel.
     fn is(&self, other: &Address) -> bool {
         (self.index, self.ip, self.prefix) == (other.index, other.ip, other.prefix)
@@ -310,7 +320,7 @@ fn is_link_local(ip: IpAddr) -> bool {
 }
 
 /// The first address of its network.
-fn network(address: &Address) -> IpAddr {
+pub(crate) fn network(address: &Address) -> IpAddr {
     let host = |bits: u32| bits - u32::from(address.prefix).min(bits);
     match address.ip {
         IpAddr::V4(ip) => Ipv4Addr::from_bits(ip.to_bits() & u32::MAX.checked_shl(host(32)).unwrap_or(0)).into(),

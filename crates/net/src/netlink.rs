@@ -118,9 +118,10 @@ pub struct Received {
 }
 
 impl Received {
-    /// The error of an answer (0: acknowledged), none if it is not one.
+    /// Returns the negative error number of an acknowledgement or of the end of a list, or 0 for success. A list that the
+    /// kernel could not finish ends with an error, and must not be mistaken for a complete one.
     fn error(&self) -> Option<i32> {
-        (self.kind == ERROR).then(|| u32_at(&self.body, 0).unwrap_or_default() as i32)
+        matches!(self.kind, ERROR | DONE).then(|| u32_at(&self.body, 0).unwrap_or_default() as i32)
     }
 
     /// Attributes behind a fixed part of `skip` bytes.
@@ -232,7 +233,9 @@ impl Netlink {
     pub fn receive(&self) -> io::Result<Vec<Received>> {
         let mut buffer = self.buffer.lock().unwrap_or_else(PoisonError::into_inner);
         buffer.resize(64 << 10, 0);
-        match recv(self.fd.as_raw_fd(), &mut buffer, MsgFlags::empty()) {
+        match recv(self.fd.as_raw_fd(), &mut buffer, MsgFlags::MSG_TRUNC) {
+            // A message that did not fit is lost, like one that the kernel had no room for.
+            Ok(length) if length > buffer.len() => Err(Errno::ENOBUFS.into()),
             Ok(length) => Ok(split(&buffer[..length])),
             Err(Errno::EAGAIN) => Ok(Vec::new()),
             Err(error) => Err(error.into()),
@@ -283,6 +286,9 @@ impl Netlink {
         let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
         let until = Instant::now() + PATIENCE;
         'again: loop {
+            if Instant::now() >= until {
+                return Err(io::Error::new(io::ErrorKind::TimedOut, "the list kept changing while it was being read"));
+            }
             let sequence = self.sequence();
             let mut builder = Builder::default();
             builder.message(kind, REQUEST | DUMP, sequence, header, &body);
@@ -358,6 +364,16 @@ mod tests {
         let attributes: Vec<_> = messages[0].attributes(4).collect();
         assert_eq!(text(attributes[0].1), "lo");
         assert_eq!(Attributes(attributes[1].1).next(), Some((3, &[1u8, 2, 3, 4][..])));
+    }
+
+    /// Harm: an address that is missing from an aborted list counts as stopped.
+    #[test]
+    fn a_list_that_ends_with_an_error_is_not_complete() {
+        let mut builder = Builder::default();
+        builder.message(DONE, 0, 1, &(-libc::EMSGSIZE).to_ne_bytes(), |_| {});
+        builder.message(DONE, 0, 2, &0_i32.to_ne_bytes(), |_| {});
+        let errors: Vec<_> = split(builder.bytes()).iter().map(Received::error).collect();
+        assert_eq!(errors, [Some(-libc::EMSGSIZE), Some(0)]);
     }
 
     #[test]

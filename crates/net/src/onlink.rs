@@ -1,44 +1,51 @@
-//! The way to the neighbours of an IPv6 service address: a route of its own.
+//! The route to the neighbours of a virtual IP that was added with IFA_F_NOPREFIXROUTE.
 //!
-//! The kernel would give the address's lifetime to the route of its network, also to one that router advertisements had
-//! made, and the machine would lose its neighbours with the address. So it is told to make none (IFA_F_NOPREFIXROUTE), and
-//! this one counts only where there is no other.
+//! For IPv6 the kernel would give the address's lifetime to the route of its network, also to one that router advertisements
+//! had made, and the node would lose its neighbours with the address. For IPv4 the kernel's route would name the virtual IP as
+//! its source. This route counts only where there is no other.
 
 use super::netlink::{ACK, Builder, CREATE, Netlink, REPLACE, REQUEST};
+use crate::link::{Address, network};
+use crate::rules::octets;
 use std::io;
-use std::net::Ipv6Addr;
+use std::net::IpAddr;
 
 /// Who made a route or an address, as the kernel lists it (`proto`): a number that nobody else uses.
 pub(super) const MADE_BY_US: u8 = 104;
 /// Behind all that others make: the kernel's own have 256, static ones 1024.
 const METRIC: u32 = 4096;
 
-/// Makes the route, if it is not there.
-pub(super) fn add(netlink: &Netlink, ip: Ipv6Addr, prefix: u8, index: u32) -> io::Result<()> {
-    request(netlink, libc::RTM_NEWROUTE, CREATE | REPLACE, ip, prefix, index)
+/// Makes the route to the network of `address`, if it is not there. `source` is its preferred source address.
+pub(super) fn add(netlink: &Netlink, address: &Address, source: Option<IpAddr>) -> io::Result<()> {
+    request(netlink, libc::RTM_NEWROUTE, CREATE | REPLACE, address, source)
 }
 
 /// Takes it away; one that is not there is no error.
-pub(super) fn remove(netlink: &Netlink, ip: Ipv6Addr, prefix: u8, index: u32) -> io::Result<()> {
-    match request(netlink, libc::RTM_DELROUTE, 0, ip, prefix, index) {
+pub(super) fn remove(netlink: &Netlink, address: &Address) -> io::Result<()> {
+    match request(netlink, libc::RTM_DELROUTE, 0, address, None) {
         Err(error) if matches!(error.raw_os_error(), Some(libc::ESRCH | libc::ENOENT | libc::ENODEV)) => Ok(()),
         other => other,
     }
 }
 
-fn request(netlink: &Netlink, kind: u16, flags: u16, ip: Ipv6Addr, prefix: u8, index: u32) -> io::Result<()> {
-    if prefix == 128 {
+fn request(netlink: &Netlink, kind: u16, flags: u16, address: &Address, source: Option<IpAddr>) -> io::Result<()> {
+    if address.prefix == 128 {
         return Ok(()); // A network of one has no neighbours.
     }
-    let network = ip.to_bits() & u128::MAX.checked_shl(128 - u32::from(prefix)).unwrap_or(0);
-    let (family, table) = (libc::AF_INET6 as u8, libc::RT_TABLE_MAIN);
-    let header = [family, prefix, 0, 0, table, MADE_BY_US, libc::RT_SCOPE_UNIVERSE, libc::RTN_UNICAST, 0, 0, 0, 0];
+    let (family, scope) = match address.ip {
+        IpAddr::V4(_) => (libc::AF_INET as u8, libc::RT_SCOPE_LINK),
+        IpAddr::V6(_) => (libc::AF_INET6 as u8, libc::RT_SCOPE_UNIVERSE),
+    };
+    let header = [family, address.prefix, 0, 0, libc::RT_TABLE_MAIN, MADE_BY_US, scope, libc::RTN_UNICAST, 0, 0, 0, 0];
     let sequence = netlink.sequence();
     let mut builder = Builder::default();
     builder.message(kind, REQUEST | ACK | flags, sequence, &header, |message| {
-        message.attribute(libc::RTA_DST, &network.to_be_bytes());
-        message.attribute(libc::RTA_OIF, &index.to_ne_bytes());
+        message.attribute(libc::RTA_DST, &octets(network(address)));
+        message.attribute(libc::RTA_OIF, &address.index.to_ne_bytes());
         message.attribute(libc::RTA_PRIORITY, &METRIC.to_ne_bytes());
+        if let Some(source) = source {
+            message.attribute(libc::RTA_PREFSRC, &octets(source));
+        }
     });
     netlink.commit(builder.bytes(), sequence, sequence).map_err(|refusal| refusal.error)
 }

@@ -1,7 +1,7 @@
 //! Frames: AF_PACKET sockets and the few packets that Hearth writes byte by byte.
 
 use crate::sys::link_address;
-use socket2::{Domain, SockAddr, Socket, Type};
+use socket2::{Domain, SockAddr, SockFilter, Socket, Type};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -144,6 +144,25 @@ pub fn tick(number: u32) -> Vec<u8> {
     frame[24..26].copy_from_slice(&sum.to_be_bytes());
     frame.extend_from_slice(&number.to_ne_bytes());
     frame
+}
+
+/// A socket for answers. Of IPv6 only neighbour advertisements are let through, so that a busy interface costs nothing.
+pub(crate) fn answer_listener((index, protocol): (u32, u16)) -> io::Result<Socket> {
+    let socket = listener(index, protocol)?;
+    if protocol == IPV6 {
+        const LOAD_BYTE: u16 = 0x30;
+        const JUMP_EQUAL: u16 = 0x15;
+        const RETURN: u16 = 0x06;
+        socket.attach_filter(&[
+            SockFilter::new(LOAD_BYTE, 0, 0, 20),
+            SockFilter::new(JUMP_EQUAL, 0, 3, libc::IPPROTO_ICMPV6 as u32),
+            SockFilter::new(LOAD_BYTE, 0, 0, 54),
+            SockFilter::new(JUMP_EQUAL, 0, 1, 136),
+            SockFilter::new(RETURN, 0, 0, 0xffff),
+            SockFilter::new(RETURN, 0, 0, 0),
+        ])?;
+    }
+    Ok(socket)
 }
 
 #[cfg(test)]

@@ -137,6 +137,7 @@ pub fn run(config: Config, folders: Folders, node: Option<String>, version: &str
     let Volatile { lease, note, left: (volatile, volatile_lease) } =
         opened.map_err(machine(&format!("the run folder {} cannot be used", folders.run.display())))?;
     let numbers = random().map_err(machine("/dev/urandom cannot be read"))?;
+    let has_predecessor = volatile.is_some() || volatile_lease.is_some();
     let start = Start {
         config: config.clone(),
         fresh_identity: NodeIdentity(numbers[0]),
@@ -157,6 +158,9 @@ pub fn run(config: Config, folders: Folders, node: Option<String>, version: &str
     })?;
     become_subreaper().map_err(machine("orphans of scripts cannot be watched"))?;
     let agent = Arc::new(AddressAgent::new().map_err(machine("addresses cannot be managed (netlink)"))?);
+    if has_predecessor {
+        agent.inherit_unmarked().map_err(machine("addresses cannot be listed (netlink)"))?;
+    }
     let (post, mailbox) = mailbox().map_err(machine("threads cannot be connected"))?;
     let (orders, ordered) = tokio::sync::mpsc::unbounded_channel();
     let realtime = config.cluster.realtime.then_some(config.cluster.rtprio);

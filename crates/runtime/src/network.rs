@@ -6,7 +6,7 @@ use crate::files::System;
 use crate::messages::{News, Post};
 use crate::urgent;
 use hearth_config::Config;
-use hearth_controller::{AddressChange, Carrier, Input};
+use hearth_controller::{AddressChange, Carrier, ForeignAddress, Input};
 use hearth_net::{AddressAgent, Announcer, AskEvent, Asker, Loss, NetEvent, Question, Relay, Snapshot, Watch};
 use hearth_types::{AddressSpec, NodeName, ResourceId, ResourceKind, ResourceSpec};
 use lacking::Lacking;
@@ -40,6 +40,10 @@ pub(crate) struct Network {
     /// Addresses of this machine came or went since the last look at `homes`.
     changed: bool,
     looked_at: Instant,
+    /// Whether the last attempt to list the addresses failed.
+    is_stale: bool,
+    /// The virtual IPs that something else has added on this node, as last reported.
+    foreign: BTreeMap<ResourceId, ForeignAddress>,
     asked: Vec<ResourceId>,
     probed: BTreeMap<NodeName, Vec<IpAddr>>,
     lacking: Lacking,
@@ -66,6 +70,8 @@ impl Network {
             homes: BTreeMap::new(),
             changed: false,
             looked_at: Instant::now(),
+            is_stale: false,
+            foreign: BTreeMap::new(),
             asked: Vec::new(),
             probed: BTreeMap::new(),
             lacking: Lacking::default(),
@@ -130,7 +136,13 @@ impl Network {
                 Some(event) => self.happened(event).await,
                 None => self.watch_again("it ended").await,
             },
-            () = tokio::time::sleep(pause), if self.changed => self.look_for_homes(),
+            () = tokio::time::sleep(pause), if self.changed => {
+                self.look_for_homes();
+                if self.is_stale && !self.changed {
+                    self.is_stale = false;
+                    self.question();
+                }
+            }
         }
     }
 
@@ -184,7 +196,13 @@ impl Network {
 
     fn look_for_homes(&mut self) {
         (self.changed, self.looked_at) = (false, Instant::now());
-        let networks = Snapshot::read().unwrap_or_default().networks();
+        let snapshot = match Snapshot::read() {
+            Ok(snapshot) => snapshot,
+            Err(error) => return self.retry_later(&error),
+        };
+        self.agent.review_precedence(&snapshot);
+        self.report_foreign(&snapshot);
+        let networks = snapshot.networks();
         for (resource, address) in &self.addresses {
             let interface = networks.home(address).ok().map(|(link, _)| link.name.clone());
             if self.homes.get(resource) != Some(&interface) {
@@ -194,14 +212,35 @@ impl Network {
         }
     }
 
-    fn question(&self) {
+    /// Keeps what is known and schedules another attempt: a list that cannot be read is not an empty list.
+    fn retry_later(&mut self, error: &io::Error) {
+        if !std::mem::replace(&mut self.is_stale, true) {
+            tracing::warn!("this node's addresses cannot be listed, retrying: {error}");
+        }
+        self.changed = true;
+    }
+
+    fn report_foreign(&mut self, snapshot: &Snapshot) {
+        let find = |(resource, spec): (&ResourceId, &AddressSpec)| {
+            let (address, link) = self.agent.find_foreign(spec, snapshot)?;
+            let found = ForeignAddress { ip: address.ip, prefix: address.prefix, interface: link.name.clone() };
+            Some((resource.clone(), found))
+        };
+        let foreign: BTreeMap<_, _> = self.addresses.iter().filter_map(find).collect();
+        if foreign != self.foreign {
+            self.foreign.clone_from(&foreign);
+            self.post.input(Input::ForeignAddresses(foreign));
+        }
+    }
+
+    fn question(&mut self) {
         let snapshot = match Snapshot::read() {
             Ok(snapshot) => snapshot,
             Err(error) => {
                 for resource in &self.asked {
                     self.post.input(Input::WireTrouble { resource: resource.clone(), trouble: error.to_string() });
                 }
-                return;
+                return self.retry_later(&error);
             }
         };
         let (mut questions, networks) = (Vec::new(), snapshot.networks());

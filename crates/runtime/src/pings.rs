@@ -36,7 +36,8 @@ pub(crate) async fn run(targets: Vec<PingTarget>, every: Duration, post: Post) -
     loop {
         tokio::select! {
             _ = round.tick() => {
-                own = own_addresses();
+                // An empty set means that the addresses could not be listed.
+                own = Some(own_addresses()).filter(|found| !found.is_empty()).unwrap_or(own);
                 ask(&pinger, &targets, every, &mut sent);
             }
             () = readable(&sockets) => {

@@ -16,6 +16,7 @@ extern crate alloc;
 
 mod choose;
 mod course;
+mod foreign;
 mod verdict;
 mod wanted;
 
@@ -24,10 +25,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_cib::{Entry, Record};
 use hearth_placement::Rules;
-use hearth_types::{FailurePolicy, GroupId, GroupSpec, NodeName};
+use hearth_types::{FailurePolicy, GroupId, GroupSpec, NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 
 pub use course::{Course, Wished};
+pub use foreign::ForeignAddress;
 pub use verdict::MONITOR_FAILURES;
 
 /// What the record does not hold: who is there at this moment, as the DC sees it.
@@ -42,6 +44,9 @@ pub struct Alive {
     /// Nodes that were lost too often of late: they get nothing that another one can run. In words that continue the name.
     #[serde(rename = "left_out")]
     pub quarantined: BTreeMap<NodeName, String>,
+    /// Virtual IPs that something other than Hearth has added on a live node. They are not started on any node.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub foreign: BTreeMap<ResourceId, BTreeMap<NodeName, ForeignAddress>>,
     /// What resources.crm wishes for the groups that it names, by the files of whoever plans.
     #[serde(skip)]
     pub rules: Rules,

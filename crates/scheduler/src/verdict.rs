@@ -5,7 +5,7 @@ use alloc::string::String;
 use hearth_cib::{Failure, MemberState, Record};
 use hearth_types::{GroupSpec, NodeName, OnFail, OpAction, ResourceSpec};
 
-use crate::{Alive, Cause};
+use crate::{Alive, Cause, foreign};
 
 /// So often a resource is started again in place after it failed while it ran; then the next node is tried.
 pub const MONITOR_FAILURES: u32 = 3;
@@ -139,11 +139,14 @@ fn now(record: &Record, view: &Alive, name: &NodeName) -> Option<Obstacle> {
 /// What happened to this group there.
 fn of_group(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -> Option<Obstacle> {
     let node = record.nodes.get(name)?;
-    if record.failures.is_empty() && node.unservable.is_empty() {
+    if record.failures.is_empty() && node.unservable.is_empty() && view.foreign.is_empty() {
         return None;
     }
     if let Some(text) = waits_for_people(record, view, group, name) {
         return wait(text).map(Obstacle::with_way_out);
+    }
+    if let Some(text) = group.resources.iter().find_map(|member| foreign::conflict(record, view, &member.id, name)) {
+        return leave(Cause::Carrier, text).map(Obstacle::with_way_out);
     }
     let failed = |action| {
         let of = move |member: &ResourceSpec| (member.id.clone(), name.clone(), action);

@@ -286,6 +286,9 @@ impl<'a> Groups<'a> {
         for (at, node) in self.record.node_order.iter().enumerate() {
             let unservable = self.record.nodes.get(node).into_iter().flat_map(|node| &node.unservable);
             unservable.for_each(|id| present.close(id.as_str(), at));
+            // A group that is already assigned stays, and its address waits for the conflict to end.
+            let elsewhere = view.foreign.keys().filter(|id| self.record.wants(id, node).is_none());
+            elsewhere.for_each(|id| present.close(id.as_str(), at));
         }
         if self.record.failures.is_empty() {
             return;

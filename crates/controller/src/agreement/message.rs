@@ -1,6 +1,7 @@
 //! What nodes say to each other over the ordered channel.
 
 use crate::cluster::Cluster;
+use crate::peers::foreign_addresses::ForeignAddresses;
 use hearth_cib::{Entry, Record};
 use hearth_config::ListChange;
 use hearth_ledger::LedgerMessage;
@@ -57,6 +58,9 @@ pub(crate) enum PeerMessage {
         /// The words.
         message: Box<PeerMessage>,
     },
+    /// All virtual IPs that the sender has although Hearth did not add them, at each change. A daemon that does not know this
+    /// message drops it, so it needs no wire version.
+    ForeignAddresses(ForeignAddresses),
 }
 
 /// Something that all copies of a resource hear (`notify`).
@@ -103,7 +107,7 @@ impl PeerMessage {
             | PeerMessage::ListSaid { .. }
             | PeerMessage::Notice(_)
             | PeerMessage::NoticeHeard { .. } => true,
-            PeerMessage::Private(_) => false,
+            PeerMessage::Private(_) | PeerMessage::ForeignAddresses(_) => false,
             PeerMessage::Relay { message, .. } => message.is_repeated(),
             PeerMessage::Ledger(message) => message.is_repeated(),
         }

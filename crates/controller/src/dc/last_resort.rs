@@ -8,6 +8,15 @@ use crate::lease::{Lease, Participation};
 use hearth_types::{ResourceId, Timestamp};
 
 impl Dc {
+    /// Returns true if the group of an address is unassigned and no other node can run it.
+    pub(crate) fn is_last_resort(&self, cluster: &Cluster, address: &ResourceId) -> bool {
+        let Some(record) = cluster.ledger.record() else { return false };
+        let group = record.model.resource(address).map(|(group, _)| group);
+        let Some(group) = group.filter(|group| !record.assignments.contains_key(&group.id)) else { return false };
+        let view = self.alive(cluster);
+        !cluster.others().any(|node| hearth_scheduler::can_run(record, &view, group, node))
+    }
+
     /// Says at once that this machine could serve what waits here for nothing but its carrier to settle, where no other
     /// machine can run the group.
     pub(crate) fn spare_the_last(&self, cluster: &mut Cluster, lease: &Lease, fx: &mut Effects, now: Timestamp) {

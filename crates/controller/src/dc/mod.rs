@@ -286,7 +286,8 @@ impl Dc {
         alive.insert(cluster.local.clone());
         let (leaving, without_disk) = (cluster.leaving.clone(), cluster.without_disk());
         let (rules, failing) = (cluster.config.rules.clone(), cluster.config.failing.clone());
-        Alive { alive, leaving, without_disk, quarantined: self.quarantined(cluster), rules, failing }
+        let (quarantined, foreign) = (self.quarantined(cluster), cluster.foreign_addresses());
+        Alive { alive, leaving, without_disk, quarantined, foreign, rules, failing }
     }
 }
 

@@ -178,6 +178,7 @@ impl Dc {
             && there.without_disk.iter().all(|name| nodes.contains(name))
             && nodes.iter().all(|name| there.without_disk.contains(name) == cluster.says_it_cannot_write(name))
             && there.quarantined == self.quarantined(cluster)
+            && there.foreign == cluster.foreign_addresses()
             && there.rules == cluster.config.rules
             && there.failing == cluster.config.failing
             && cluster.others().all(|name| there.alive.contains(name) == cluster.is_there(name))

@@ -165,10 +165,12 @@ impl Node {
                 self.lease.take_carrier(&mut self.cluster, &self.resources, &mut self.fx, now, &interface, carrier)
             }
             Input::AddressHome { resource, interface } => {
-                let present = interface.is_some();
-                if self.cluster.connectivity.home_changed(resource.clone(), interface) {
-                    self.tell(now, ExecutorInput::AddressHome { resource, present });
+                if let Some(input) = self.resources.handle_address_home(&mut self.cluster, resource, interface) {
+                    self.tell(now, input);
                 }
+            }
+            Input::ForeignAddresses(addresses) => {
+                self.agreement.publish_foreign_addresses(&mut self.cluster, addresses)
             }
             Input::ProcessEnded { resource } => self.tell(now, ExecutorInput::ProcessEnded { resource }),
             Input::PingAnswered { target, sent_at, from } => {
@@ -307,6 +309,10 @@ impl Node {
         self.agreement.judge_members(&mut self.cluster, &mut self.fx, now);
         self.cluster.judge_wire_versions(&mut self.fx, now);
         self.cluster.judge_rollback(&mut self.fx, now);
+        let is_last_resort = |cluster: &Cluster, address: &_| self.dc.is_last_resort(cluster, address);
+        for input in self.resources.review_awaited_interfaces(&mut self.cluster, now, is_last_resort) {
+            self.tell(now, input);
+        }
         self.lease.let_addresses_go(&mut self.cluster, &self.resources, now);
         self.renew_lease(now);
         self.fencing.forget_wanted();
@@ -343,6 +349,9 @@ impl Node {
             let moved = self.drain_ledger(now);
             self.dc.follow_failures(&self.cluster, now);
             self.fencing.order_keys(&self.cluster, &self.resources, &self.lease, &mut self.fx, now);
+            if let Some(input) = self.resources.review_foreign_addresses(&self.cluster, &mut self.fx, now) {
+                self.tell(now, input);
+            }
             self.run_executor(now);
             self.lease.report(&mut self.cluster, &mut self.agreement, &mut self.resources, now);
             self.resources.attributes.tell_attributes(&mut self.cluster, &mut self.agreement, now);

@@ -5,6 +5,7 @@ pub(crate) mod address_names;
 mod addresses;
 mod boot;
 pub(crate) mod connectivity;
+pub(crate) mod foreign_addresses;
 pub(crate) mod heartbeat;
 pub(crate) mod node_list;
 pub(crate) mod paths;

@@ -109,6 +109,7 @@ impl View<'_> {
         notes.extend(self.cluster.connectivity.own_pings().map(|(target, node)| {
             format!("The ping node {target} is {node} itself: it counts for nothing. Name the router in its place.")
         }));
+        notes.extend(self.cluster.foreign_address_notes());
         notes.extend(self.lease.watchdog.note());
         notes.extend(self.lease.self_fence_note(self.cluster, self.resources, now));
         notes.extend(self.lease.fence_slot.note());

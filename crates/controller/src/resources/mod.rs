@@ -1,5 +1,6 @@
 //! This node's executor: what it is told, and what becomes of its orders.
 
+mod addresses;
 pub(crate) mod copies;
 pub(crate) mod node_attributes;
 

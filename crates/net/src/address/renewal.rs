@@ -1,6 +1,6 @@
 //! The lifetimes of addresses that are here, renewed for as long as they may answer (R-LEASE-11).
 
-use super::{AddressAgent, broadcast, is_a_daemons, label, not_too_late, set, unreadable, whole_seconds};
+use super::{AddressAgent, broadcast, label, not_too_late, set, unreadable, whole_seconds};
 use crate::held::HeldAddress;
 use crate::link::Snapshot;
 use hearth_types::{AddressSpec, Timestamp};
@@ -63,7 +63,7 @@ impl AddressAgent {
             absent.extend(new.iter().filter(|spec| self.take_over(spec, &snapshot).is_err()).map(|spec| spec.ip));
         }
         let held = self.held.lock();
-        let end = |it: &HeldAddress| it.valid_until.filter(|_| !it.lost && !it.changed);
+        let end = |it: &HeldAddress| it.valid_until.filter(|_| !it.needs_repair());
         let mut ends: Vec<_> = specs.iter().filter_map(|spec| Some((end(held.get(&spec.ip)?), spec.ip))).collect();
         drop(held);
         ends.sort_unstable();
@@ -117,17 +117,16 @@ impl AddressAgent {
     }
 
     fn take_over(&self, spec: &AddressSpec, snapshot: &Snapshot) -> Result<(), String> {
-        let Some((address, link)) = snapshot.holders(spec.ip).find(|(address, _)| is_a_daemons(address)) else {
+        let Some((address, link)) = snapshot.holders(spec.ip).find(|(address, _)| self.was_added_by_hearthd(address))
+        else {
             return Err(format!("{} is not on any interface here, so its lifetime cannot be renewed", spec.ip));
         };
         let held = HeldAddress {
-            index: address.index,
-            prefix: address.prefix,
             label: label(spec, link)?,
             broadcast: broadcast(spec, address.prefix),
             valid_until: address.valid.map(|left| Instant::now() + left),
-            lost: false,
-            changed: false,
+            overlapping: self.overlapping(snapshot, spec.ip, address.prefix, address.index),
+            ..HeldAddress::new(link, address.prefix)
         };
         self.reach_neighbours(spec.ip, &held)?;
         self.held.change().insert(spec.ip, held);
@@ -152,9 +151,16 @@ impl AddressAgent {
             return Err(format!("the lifetime of {ip} has ended: it is not renewed any more"));
         }
         not_too_late(ip, Some(not_after))?;
-        set(&self.renewals, ip, held, Some(lifetime))
-            .map_err(|error| format!("the lifetime of {ip} cannot be renewed: {error}"))?;
+        let is_moved = std::mem::take(&mut held.misplaced);
+        let renewed = match is_moved {
+            true => self.add_again(ip, held, lifetime),
+            false => set(&self.renewals, ip, held, Some(lifetime)),
+        };
+        renewed.map_err(|error| format!("the lifetime of {ip} cannot be renewed: {error}"))?;
         (held.valid_until, held.lost, held.changed) = (Some(before + whole_seconds(lifetime)), false, false);
+        if is_moved {
+            self.reach_neighbours(ip, held)?;
+        }
         Ok(held.valid_until)
     }
 }

@@ -66,9 +66,11 @@ fn an_address_is_started_monitored_and_stopped_as_the_network_says() {
         }
         let shown = listed();
         assert!(shown.contains(line), "{line} is missing in {shown}");
-        assert!(shown.contains("valid_lft 2sec preferred_lft 2sec"), "{shown}");
+        let preferred = if spec.ip.is_ipv4() { 2 } else { 0 };
+        assert!(shown.contains(&format!("valid_lft 2sec preferred_lft {preferred}sec")), "{shown}");
         assert!(
-            shown.contains(&format!("{line} dynamic")) || shown.contains(&format!("{line} scope global nodad dynamic")),
+            shown.contains(&format!("{line} dynamic"))
+                || shown.contains(&format!("{line} scope global nodad deprecated dynamic")),
             "{shown}"
         );
         assert_eq!(agent.held().addresses(), [spec.ip]);
@@ -144,6 +146,7 @@ fn an_address_on_the_wrong_interface_or_with_another_prefix_is_moved() {
     run("ip addr add 10.77.0.50/32 dev eth1 valid_lft 30 preferred_lft 30");
     run("ip addr add 10.77.0.50/32 dev eth0 valid_lft 30 preferred_lft 30");
     let agent = AddressAgent::new().unwrap();
+    agent.inherit_unmarked().unwrap();
     let spec = AddressSpec { prefix: Some(24), interface: Some("eth0".into()), ..spec("10.77.0.50") };
     agent.start(&spec, None, None).unwrap();
     let snapshot = Snapshot::read().unwrap();

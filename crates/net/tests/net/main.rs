@@ -6,6 +6,7 @@ mod cut;
 mod gate;
 mod own;
 mod relay;
+mod source;
 mod space;
 mod watch;
 mod wire;

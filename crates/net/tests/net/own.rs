@@ -6,7 +6,7 @@ use hearth_net::{AddressAgent, Snapshot};
 use std::process::Command;
 use std::time::Duration;
 
-fn says(command: &str) -> String {
+pub fn says(command: &str) -> String {
     let mut words = command.split_whitespace();
     let output = Command::new(words.next().unwrap()).args(words).output().unwrap();
     String::from_utf8(output.stdout).unwrap()
@@ -32,14 +32,14 @@ fn an_address_that_hearthd_did_not_put_there_is_left_alone() {
                 .is_err()
         );
         assert_eq!(agent.withdraw(spec.ip), Ok(false));
-        assert_eq!(agent.the_machines_own(&[spec.ip]).len(), 1);
+        assert_eq!(agent.the_machines_own(&[spec.ip]).unwrap().len(), 1);
         assert_eq!(says("ip addr show dev eth0"), before);
     }
     let service = spec("10.77.0.50");
     let agent = AddressAgent::new().unwrap();
     agent.start(&service, Some(Duration::from_secs(30)), None).unwrap();
     let next = AddressAgent::new().unwrap();
-    assert!(next.the_machines_own(&[service.ip]).is_empty(), "a daemon that was replaced put it there");
+    assert!(next.the_machines_own(&[service.ip]).unwrap().is_empty(), "a daemon that was replaced put it there");
     assert_eq!(next.withdraw(service.ip), Ok(true));
 }
 
@@ -54,7 +54,7 @@ fn a_real_server_may_be_the_director() {
         let (agent, service) = (AddressAgent::new().unwrap(), spec(ip));
         let ips = std::collections::BTreeSet::from([service.ip]);
         let on = |device: &str| says(&format!("ip addr show dev {device}")).contains(&format!("{ip}/"));
-        assert!(!on("eth0") && agent.behind_directors(&ips) == ips);
+        assert!(!on("eth0") && agent.behind_directors(&ips).unwrap() == ips);
         agent.start(&service, Some(Duration::from_secs(30)), None).unwrap();
         assert!(on("eth0") && on("lo"));
         assert_eq!(agent.withdraw(service.ip), Ok(true));
@@ -106,4 +106,23 @@ fn an_ipv6_address_alone_in_its_network_reaches_the_neighbours() {
     run("ping -6 -c 1 -W 5 fd98::2");
     agent.withdraw(two.ip).unwrap();
     assert_eq!(says("ip -6 route show fd98::/64"), "");
+}
+
+/// R-TAKE-13
+#[test]
+#[ignore = "needs root: ./run test"]
+fn every_address_that_hearthd_did_not_add_is_foreign_except_a_real_server_s() {
+    let _peer = pair();
+    let agent = AddressAgent::new().unwrap();
+    let service = spec("10.77.0.50");
+    let on_lo = hearth_types::AddressSpec { interface: Some("lo".into()), ..service.clone() };
+    let is_foreign = |agent: &AddressAgent, spec| agent.find_foreign(spec, &Snapshot::read().unwrap()).is_some();
+    run("ip addr add 10.77.0.50/32 dev lo");
+    assert!(!is_foreign(&agent, &service) && is_foreign(&agent, &on_lo));
+    run("ip addr add 10.77.0.50/24 dev eth0 valid_lft 60 preferred_lft 60");
+    assert!(is_foreign(&agent, &service), "a short lifetime does not make it ours");
+    assert_eq!(agent.withdraw(service.ip), Ok(false));
+    let successor = AddressAgent::new().unwrap();
+    successor.inherit_unmarked().unwrap();
+    assert!(!is_foreign(&successor, &service), "a previous daemon may have added it");
 }

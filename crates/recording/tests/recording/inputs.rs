@@ -55,6 +55,7 @@ fn place(input: &Input) -> usize {
         Input::Pulsed(_) => 36,
         Input::FenceTimeouts(_) => 37,
         Input::WallClock { .. } => 38,
+        Input::ForeignAddresses(_) => 39,
     }
 }
 
@@ -171,7 +172,13 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
         }),
         Input::FenceTimeouts([(text.clone(), [("off".to_owned(), Duration::from_nanos(number))].into())].into()),
         Input::WallClock { boot_ms: number },
+        foreign_addresses(flag),
     ]
+}
+
+fn foreign_addresses(any: bool) -> Input {
+    let found = hearth_controller::ForeignAddress { ip: [10, 0, 0, 9].into(), prefix: 24, interface: "eth0".into() };
+    Input::ForeignAddresses(any.then(|| ("address".into(), found)).into_iter().collect())
 }
 
 proptest! {

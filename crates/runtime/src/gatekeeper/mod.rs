@@ -8,6 +8,7 @@ use hearth_controller::{Input, Output};
 use hearth_net::{AddressAgent, Gate, Snapshot, Ticked};
 use hearth_types::{AddressSpec, OpAction, ResourceId, ResourceKind, ResourceSpec, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
@@ -75,10 +76,12 @@ pub(crate) trait Addresses {
     fn renew_again(&self, lifetime: Duration, enough: Duration, not_after: Timestamp) -> Option<Vec<String>>;
     /// As [`AddressAgent::renews_few`].
     fn renews_few(&self) -> bool;
+    /// As [`AddressAgent::holds_routed`].
+    fn holds_routed(&self) -> bool;
     /// As [`AddressAgent::the_machines_own`].
-    fn the_machines_own(&self, ips: &[IpAddr]) -> BTreeSet<IpAddr>;
+    fn the_machines_own(&self, ips: &[IpAddr]) -> io::Result<BTreeSet<IpAddr>>;
     /// As [`AddressAgent::behind_directors`].
-    fn behind_directors(&self, ips: &BTreeSet<IpAddr>) -> BTreeSet<IpAddr>;
+    fn behind_directors(&self, ips: &BTreeSet<IpAddr>) -> io::Result<BTreeSet<IpAddr>>;
 }
 
 impl Addresses for AddressAgent {
@@ -104,11 +107,15 @@ impl Addresses for AddressAgent {
         AddressAgent::renews_few(self)
     }
 
-    fn the_machines_own(&self, ips: &[IpAddr]) -> BTreeSet<IpAddr> {
+    fn holds_routed(&self) -> bool {
+        AddressAgent::holds_routed(self)
+    }
+
+    fn the_machines_own(&self, ips: &[IpAddr]) -> io::Result<BTreeSet<IpAddr>> {
         AddressAgent::the_machines_own(self, ips)
     }
 
-    fn behind_directors(&self, ips: &BTreeSet<IpAddr>) -> BTreeSet<IpAddr> {
+    fn behind_directors(&self, ips: &BTreeSet<IpAddr>) -> io::Result<BTreeSet<IpAddr>> {
         AddressAgent::behind_directors(self, ips)
     }
 }
@@ -143,6 +150,8 @@ pub(crate) struct Gatekeeper<D = Gate, A = AddressAgent> {
     /// Those that stay here as addresses of a real server while the machine is the director: the kernel's lifetime alone ends
     /// them on the wire.
     ungated: BTreeSet<IpAddr>,
+    /// The last attempt to build the gate could not list the addresses, and the next tick will repeat it.
+    is_outdated: bool,
 }
 
 impl Gatekeeper {
@@ -206,6 +215,7 @@ impl<D: Door, A: Addresses> Gatekeeper<D, A> {
             leaving,
             left_alone,
             ungated,
+            is_outdated: false,
         }
     }
 
@@ -287,10 +297,19 @@ impl<D: Door, A: Addresses> Gatekeeper<D, A> {
         }
         self.asked = true;
         let mut addresses: Vec<_> = self.resources.values().filter_map(address).collect();
-        self.left_alone = self.agent.the_machines_own(&addresses);
+        let own = self.agent.the_machines_own(&addresses);
+        match own.and_then(|own| Ok((self.agent.behind_directors(&own)?, own))) {
+            Ok(found) => (self.ungated, self.left_alone) = found,
+            // Gating an address that may be the node's own could take the node off its network.
+            Err(error) => {
+                self.stands(false);
+                self.is_outdated = true;
+                return vec![missing(format!("this node's addresses cannot be listed: {error}"))];
+            }
+        }
+        self.is_outdated = false;
         addresses.retain(|ip| !self.left_alone.contains(ip));
         let guarded = gate.guard(&addresses);
-        self.ungated = self.agent.behind_directors(&self.left_alone);
         self.stands(guarded.is_ok() && self.ungated.is_empty());
         match guarded {
             Ok(_) if !self.ungated.is_empty() => {
@@ -336,7 +355,7 @@ impl<D: Door, A: Addresses> Gatekeeper<D, A> {
             self.ticked = (resources, Arc::new(addresses));
         }
         let is_served = |ip: &IpAddr| self.ticked.1.contains(ip);
-        if !self.left_alone.is_empty() && self.left_alone.difference(&self.ungated).any(is_served) {
+        if self.is_outdated || self.left_alone.difference(&self.ungated).any(is_served) {
             // It is to be served now: whoever had it here has taken it away, or the start will say so.
             news.extend(self.build());
         }
@@ -376,7 +395,9 @@ impl<D: Door, A: Addresses> Gatekeeper<D, A> {
     /// Renews kernel lifetimes (R-LEASE-11).
     pub(crate) fn renew(&mut self, resources: Names, lifetime: Duration, not_after: Timestamp) {
         let longer = lifetime * BEHIND_GATE;
-        let (span, enough) = if self.is_whole { (longer, longer / 2) } else { (lifetime, Duration::MAX) };
+        // The gate drops packets, but only the end of its lifetime withdraws the route to an address on loopback.
+        let (span, enough) =
+            if self.is_whole && !self.agent.holds_routed() { (longer, longer / 2) } else { (lifetime, Duration::MAX) };
         let is_same = self.is_settled && self.renewed.as_ref().is_some_and(|(known, ..)| *known == resources);
         let again = is_same.then(|| self.agent.renew_again(span, enough, not_after)).flatten();
         let errors = again.unwrap_or_else(|| {

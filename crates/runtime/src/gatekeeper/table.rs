@@ -128,12 +128,16 @@ impl Addresses for PaperAddresses {
         true
     }
 
-    fn the_machines_own(&self, ips: &[IpAddr]) -> BTreeSet<IpAddr> {
-        ips.iter().filter(|_| ON_LO.get()).copied().collect()
+    fn holds_routed(&self) -> bool {
+        false
     }
 
-    fn behind_directors(&self, ips: &BTreeSet<IpAddr>) -> BTreeSet<IpAddr> {
-        ips.clone()
+    fn the_machines_own(&self, ips: &[IpAddr]) -> std::io::Result<BTreeSet<IpAddr>> {
+        Ok(ips.iter().filter(|_| ON_LO.get()).copied().collect())
+    }
+
+    fn behind_directors(&self, ips: &BTreeSet<IpAddr>) -> std::io::Result<BTreeSet<IpAddr>> {
+        Ok(ips.clone())
     }
 }
 

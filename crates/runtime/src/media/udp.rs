@@ -3,6 +3,7 @@
 use super::{Arrival, Failure, Links, Source};
 use crate::clock;
 use hearth_config::Medium;
+use hearth_net::SourceSelector;
 use nix::errno::Errno;
 use nix::net::if_::if_nametoindex;
 use nix::sys::socket::{
@@ -28,6 +29,7 @@ pub(super) struct Udp {
     socket: Socket,
     interface: String,
     index: u32,
+    sources: SourceSelector,
 }
 
 /// Room for what comes in, the same for every packet: to clear it each time would cost more than the packet does, and push
@@ -63,7 +65,7 @@ impl Udp {
             join(&socket, medium, index).and_then(|()| reach(&socket, medium, index)).map_err(failed)?;
         }
         tell_lines_apart(&socket, media).map_err(failed)?;
-        Ok(Udp { socket, interface: interface.to_owned(), index })
+        Ok(Udp { socket, interface: interface.to_owned(), index, sources: SourceSelector::on(interface) })
     }
 
     /// Serves other lines of the same key. What waits to be received stays.
@@ -90,7 +92,7 @@ impl Udp {
         self.socket.as_fd()
     }
 
-    pub(super) fn send(&self, medium: &Medium, packet: &[u8]) -> Result<(), Failure> {
+    pub(super) fn send(&mut self, medium: &Medium, packet: &[u8]) -> Result<(), Failure> {
         let to = match medium {
             Medium::Ucast { peer: IpAddr::V6(peer), port, .. } => self.scoped(*peer, *port),
             Medium::Ucast { peer, port, .. } => SocketAddr::new(*peer, *port),
@@ -99,17 +101,13 @@ impl Udp {
             Medium::Mcast6 { group, port, .. } => self.scoped(*group, *port),
             Medium::Serial { .. } | Medium::Disk { .. } => return Ok(()),
         };
-        let to = SockAddr::from(to);
-        let first = self.socket.send_to(packet, &to);
+        let first = self.sources.send(&self.socket, packet, to);
         let result = first.or_else(|_| {
             // The error may be another peer's refusal, reported on the next send whoever it is for.
             drain(&self.socket);
-            self.socket.send_to(packet, &to)
+            self.sources.send(&self.socket, packet, to)
         });
-        match result {
-            Ok(_) => Ok(()),
-            Err(error) => self.failed(error),
-        }
+        result.or_else(|error| self.failed(error))
     }
 
     /// Hands over at most `limit` packets, with the `links` that carry what is sent to that address; true if more may wait.

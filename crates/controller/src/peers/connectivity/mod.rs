@@ -1,13 +1,17 @@
 //! What this machine can do for its clients: carriers (R-MEM-7), ping targets (R-MEM-9) and scripts.
 
 mod address_checks;
+mod awaited;
 mod homes;
 mod scripts;
 #[cfg(test)]
 mod table;
 
 use crate::Carrier;
+use crate::peers::foreign_addresses::ForeignReports;
 use address_checks::Wire;
+use awaited::AwaitedInterfaces;
+pub(crate) use awaited::Predecessors;
 use hearth_config::{ClusterConfig, Config, Medium};
 use hearth_types::{NodeName, ResourceId, Timestamp};
 use homes::Homes;
@@ -80,6 +84,12 @@ pub(crate) struct Connectivity {
     /// Scripts that it has or lacks.
     #[serde(default)]
     pub scripts: Scripts,
+    /// Interfaces that groups may create.
+    #[serde(default, skip_serializing_if = "AwaitedInterfaces::is_empty")]
+    pub awaited: AwaitedInterfaces,
+    /// Virtual IPs that nodes have although Hearth did not add them.
+    #[serde(default, skip_serializing_if = "ForeignReports::is_empty")]
+    pub foreign: ForeignReports,
 }
 
 impl Connectivity {
@@ -100,6 +110,8 @@ impl Connectivity {
             deaf: false,
             wire: Wire::default(),
             scripts: Scripts::default(),
+            awaited: AwaitedInterfaces::default(),
+            foreign: ForeignReports::default(),
         };
         standing.reconfigure(config, digest);
         standing
@@ -348,7 +360,9 @@ impl Connectivity {
                 None => (interface.is_some(), false),
             };
             if !all {
-                let servable = |resource: &ResourceId| those_that_stay && self.may_stay(resource);
+                let servable = |resource: &ResourceId| {
+                    (those_that_stay && self.may_stay(resource)) || self.awaited.is_expected(resource)
+                };
                 unservable.extend(resources.iter().filter(|resource| !servable(resource)).cloned());
             }
         }
@@ -435,7 +449,13 @@ impl Connectivity {
         });
         let answers = self.targets.iter().filter_map(|target| target.answered);
         let targets = answers.flat_map(|at| [Some(at + deadping), Some(at + lease)]);
-        ports.chain(targets).chain([self.wire.next_deadline()]).flatten().filter(|at| *at > now).min()
+        ports
+            .chain(targets)
+            .chain([self.wire.next_deadline()])
+            .chain(self.awaited.deadlines())
+            .flatten()
+            .filter(|at| *at > now)
+            .min()
     }
 }
 

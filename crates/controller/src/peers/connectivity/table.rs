@@ -40,6 +40,8 @@ impl World {
             deaf: false,
             wire: Default::default(),
             scripts: Default::default(),
+            awaited: Default::default(),
+            foreign: Default::default(),
         };
         World { standing, now: Timestamp(1_000_000_000_000), here }
     }

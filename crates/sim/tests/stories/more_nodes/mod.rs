@@ -1,5 +1,6 @@
 //! The rules of three and more voters.
 
+mod address_conditions;
 mod every_fault;
 mod faults;
 mod joining;

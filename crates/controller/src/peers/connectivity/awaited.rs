@@ -1,0 +1,106 @@
+//! Interfaces that an earlier resource of an address's own group may create (R-MEM-7).
+//!
+//! Such an interface is missing on every standby, which must not keep the group away from there. Only a start shows whether
+//! the group really creates it. If the interface does not appear, the node counts as unable to serve the address.
+
+use super::Connectivity;
+use crate::Carrier;
+use hearth_types::{ResourceId, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// How long an interface may take to come up after the scripts before the address have started.
+const CREATION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The state on this node of all scripts that precede an address in its group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Predecessors {
+    Stopped,
+    Changing,
+    Started,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum State {
+    /// The group may create the interface. The deadline is set while its scripts are running.
+    Expected { deadline: Option<Timestamp> },
+    /// The interface was lost, or did not appear in time.
+    Missing,
+}
+
+/// The addresses whose interface is missing and whose group has a script before them.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct AwaitedInterfaces {
+    states: BTreeMap<ResourceId, State>,
+    /// Addresses whose interface appeared during the last start of their group.
+    created: BTreeSet<ResourceId>,
+}
+
+impl AwaitedInterfaces {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.states.is_empty() && self.created.is_empty()
+    }
+
+    pub(crate) fn is_expected(&self, address: &ResourceId) -> bool {
+        matches!(self.states.get(address), Some(State::Expected { .. }))
+    }
+
+    /// Handles an interface that has disappeared. `is_served` is true if the address was running on it.
+    pub(crate) fn on_lost(&mut self, address: &ResourceId, predecessors: Predecessors, is_served: bool) {
+        let is_removed_by_group = self.created.contains(address) || predecessors == Predecessors::Changing;
+        let state = if is_removed_by_group && !is_served { State::Expected { deadline: None } } else { State::Missing };
+        self.states.entry(address.clone()).or_insert(state);
+    }
+
+    pub(super) fn deadlines(&self) -> impl Iterator<Item = Option<Timestamp>> {
+        self.states.values().map(|state| if let State::Expected { deadline } = state { *deadline } else { None })
+    }
+}
+
+impl Connectivity {
+    /// Returns the addresses whose interface is missing or still awaited.
+    pub(crate) fn addresses_without_interface(&self) -> BTreeSet<ResourceId> {
+        let missing = self.homes.interfaces().filter(|(name, _)| name.is_none()).flat_map(|(_, addresses)| addresses);
+        missing.chain(self.awaited.states.keys()).cloned().collect()
+    }
+
+    /// Advances the state of one address. Returns true if the wait for its interface has begun or ended.
+    pub(crate) fn review_awaited(
+        &mut self,
+        now: Timestamp,
+        address: &ResourceId,
+        predecessors: Option<Predecessors>,
+        is_last_resort: bool,
+    ) -> bool {
+        let exists = self.home(address).is_some();
+        let is_up = self.port(self.home(address)).is_some_and(|port| port.carrier != Carrier::Down);
+        let AwaitedInterfaces { states, created } = &mut self.awaited;
+        let known = states.remove(address);
+        let state = known.unwrap_or(State::Expected { deadline: None });
+        let next = match (state, predecessors) {
+            (_, None) => return exists,
+            (State::Missing, _) | (_, Some(Predecessors::Stopped)) if exists => return true,
+            (State::Expected { .. }, _) if is_up => {
+                created.insert(address.clone());
+                // An interface that is created with every start has not been flapping.
+                self.stayed.insert(address.clone());
+                return true;
+            }
+            (State::Expected { deadline: Some(deadline) }, Some(Predecessors::Started)) if now >= deadline => {
+                created.remove(address);
+                State::Missing
+            }
+            (State::Expected { deadline }, Some(Predecessors::Started)) => {
+                State::Expected { deadline: deadline.or(Some(now + CREATION_TIMEOUT)) }
+            }
+            (State::Expected { .. }, _) => State::Expected { deadline: None },
+            (State::Missing, Some(Predecessors::Stopped)) if is_last_resort || created.contains(address) => {
+                State::Expected { deadline: None }
+            }
+            (State::Missing, _) => State::Missing,
+        };
+        states.insert(address.clone(), next);
+        known.is_none()
+    }
+}

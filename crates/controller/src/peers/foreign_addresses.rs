@@ -1,0 +1,66 @@
+//! Which nodes have a virtual IP that Hearth did not add (R-TAKE-13).
+
+use crate::cluster::Cluster;
+use hearth_scheduler::ForeignAddress;
+use hearth_types::{Incarnation, NodeName, ResourceId};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The foreign addresses of one node.
+pub(crate) type ForeignAddresses = BTreeMap<ResourceId, ForeignAddress>;
+
+/// The latest report of each node that has had a foreign address.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct ForeignReports {
+    by_node: BTreeMap<NodeName, (Incarnation, ForeignAddresses)>,
+}
+
+impl ForeignReports {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_node.is_empty()
+    }
+
+    /// Returns the latest report of `node`.
+    pub(crate) fn of(&self, node: &NodeName) -> Option<&ForeignAddresses> {
+        self.by_node.get(node).map(|(_, addresses)| addresses)
+    }
+}
+
+impl Cluster {
+    fn current_incarnation(&self, node: &NodeName) -> Option<Incarnation> {
+        if *node == self.local { Some(self.incarnation) } else { self.members.peer(node)?.incarnation }
+    }
+
+    /// Stores the report of `node`, which may be this node.
+    pub(crate) fn store_foreign_report(&mut self, node: &NodeName, addresses: ForeignAddresses) {
+        if let Some(incarnation) = self.current_incarnation(node) {
+            self.connectivity.foreign.by_node.insert(node.clone(), (incarnation, addresses));
+        }
+    }
+
+    /// Returns the live nodes that have each foreign address.
+    pub(crate) fn foreign_addresses(&self) -> BTreeMap<ResourceId, BTreeMap<NodeName, ForeignAddress>> {
+        let mut holders: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+        for (node, (reported_by, addresses)) in &self.connectivity.foreign.by_node {
+            // A restarted daemon reports its foreign addresses before it finishes probing, and nothing if it has none.
+            let current = self.current_incarnation(node);
+            let known = self.ledger.record().and_then(|record| record.nodes.get(node));
+            let has_probed = known.is_some_and(|known| known.probed && Some(known.incarnation) == current);
+            let is_outdated = has_probed && current != Some(*reported_by);
+            if !is_outdated && (*node == self.local || self.members.is_alive(node)) {
+                for (id, address) in addresses {
+                    holders.entry(id.clone()).or_default().insert(node.clone(), address.clone());
+                }
+            }
+        }
+        holders
+    }
+
+    /// Returns a sentence for each conflict, for `hearth status`.
+    pub(crate) fn foreign_address_notes(&self) -> Vec<String> {
+        let holders = self.foreign_addresses().into_values().flatten();
+        holders
+            .map(|(node, it)| format!("{node} {}. Until then Hearth adds it on no node.", it.describe(&node)))
+            .collect()
+    }
+}

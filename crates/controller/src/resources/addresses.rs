@@ -1,0 +1,109 @@
+//! Conditions for adding a virtual IP: its interface exists, and no node has the address already.
+
+use crate::agreement::Agreement;
+use crate::agreement::message::PeerMessage;
+use crate::cluster::Cluster;
+use crate::effects::Effects;
+use crate::peers::connectivity::Predecessors;
+use crate::peers::foreign_addresses::ForeignAddresses;
+use crate::resources::Resources;
+use crate::{ForeignAddress, Severity};
+use hearth_executor::{ExecutorInput, LocalState};
+use hearth_types::{NodeName, ResourceId, ResourceKind, Timestamp};
+use std::collections::BTreeMap;
+
+impl Resources {
+    /// Handles a change of the interface on which this node would serve an address. Returns the input for the executor.
+    pub(crate) fn handle_address_home(
+        &self,
+        cluster: &mut Cluster,
+        resource: ResourceId,
+        interface: Option<String>,
+    ) -> Option<ExecutorInput<'static>> {
+        let (exists, existed) = (interface.is_some(), cluster.connectivity.home(&resource).is_some());
+        if !cluster.connectivity.home_changed(resource.clone(), interface) {
+            return None;
+        }
+        if existed
+            && !exists
+            && let Some(predecessors) = self.predecessors(cluster, &resource)
+        {
+            let is_served = self.executor.running_addresses().contains(&resource);
+            cluster.connectivity.awaited.on_lost(&resource, predecessors, is_served);
+        }
+        let present = exists && !cluster.connectivity.awaited.is_expected(&resource);
+        Some(ExecutorInput::AddressHome { resource, present })
+    }
+
+    /// Returns the state of the scripts that precede an address in its group, or `None` if there are none.
+    fn predecessors(&self, cluster: &Cluster, address: &ResourceId) -> Option<Predecessors> {
+        let (group, _) = cluster.ledger.record().or(self.shadow.as_ref())?.model.resource(address)?;
+        let before = group.resources.iter().take_while(|it| it.id != *address);
+        let scripts = before.filter(|it| it.kind == ResourceKind::Script && !it.is_check());
+        let state = |id| match self.executor.local_state(id) {
+            LocalState::Stopped => Predecessors::Stopped,
+            LocalState::Started => Predecessors::Started,
+            _ => Predecessors::Changing,
+        };
+        scripts.map(|it| state(&it.id)).reduce(|all, one| if all == one { all } else { Predecessors::Changing })
+    }
+
+    /// Follows the interfaces that groups are expected to create. Returns the inputs for the executor.
+    pub(crate) fn review_awaited_interfaces(
+        &self,
+        cluster: &mut Cluster,
+        now: Timestamp,
+        is_last_resort: impl Fn(&Cluster, &ResourceId) -> bool,
+    ) -> Vec<ExecutorInput<'static>> {
+        let mut inputs = Vec::new();
+        for resource in cluster.connectivity.addresses_without_interface() {
+            let predecessors = self.predecessors(cluster, &resource);
+            let is_last = predecessors.is_some() && is_last_resort(cluster, &resource);
+            if cluster.connectivity.review_awaited(now, &resource, predecessors, is_last) {
+                let present = cluster.connectivity.home(&resource).is_some();
+                inputs.push(ExecutorInput::AddressHome { resource, present });
+            }
+        }
+        inputs
+    }
+
+    /// Logs address conflicts that have begun or ended. Returns the input for the executor if there are any.
+    pub(crate) fn review_foreign_addresses(
+        &self,
+        cluster: &Cluster,
+        fx: &mut Effects,
+        now: Timestamp,
+    ) -> Option<ExecutorInput<'static>> {
+        let reason = |(id, holders): (ResourceId, BTreeMap<NodeName, ForeignAddress>)| {
+            let (node, address) = holders.first_key_value()?;
+            Some((id, format!("{node} {}", address.describe(node))))
+        };
+        let reasons: BTreeMap<_, _> = cluster.foreign_addresses().into_iter().filter_map(reason).collect();
+        let known = self.executor.foreign_addresses();
+        for (id, reason) in reasons.iter().filter(|(id, reason)| known.get(*id) != Some(reason)) {
+            fx.events.note(now, Severity::Warning, "address-conflict", id, format!("{reason}."));
+        }
+        for id in known.keys().filter(|id| !reasons.contains_key(*id)) {
+            let text = format!("No online node has a conflicting copy of {id} any more.");
+            fx.events.note(now, Severity::Info, "address-conflict-ended", id, text);
+        }
+        (*known != reasons).then_some(ExecutorInput::ForeignAddresses(reasons))
+    }
+}
+
+impl Agreement {
+    /// Stores this node's foreign addresses, and reports them to every peer.
+    pub(crate) fn publish_foreign_addresses(&mut self, cluster: &mut Cluster, addresses: ForeignAddresses) {
+        cluster.store_foreign_report(&cluster.local.clone(), addresses);
+        for peer in self.channels.keys().cloned().collect::<Vec<_>>() {
+            self.send_foreign_report(cluster, &peer);
+        }
+    }
+
+    /// Sends this node's foreign addresses to `peer`, unless it has never had any.
+    pub(crate) fn send_foreign_report(&mut self, cluster: &Cluster, peer: &NodeName) {
+        if let Some(addresses) = cluster.connectivity.foreign.of(&cluster.local) {
+            self.send_to(cluster, peer, &PeerMessage::ForeignAddresses(addresses.clone()));
+        }
+    }
+}

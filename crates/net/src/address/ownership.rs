@@ -1,0 +1,82 @@
+//! Tells the addresses that hearthd added from those that an operator or another program added.
+
+use super::AddressAgent;
+use crate::link::{Address, Link, Snapshot};
+use crate::onlink::MADE_BY_US;
+use hearth_types::AddressSpec;
+use std::collections::BTreeSet;
+use std::io;
+use std::net::IpAddr;
+use std::sync::{MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// The longest lifetime of an address that may have been added by hearthd without a protocol number.
+const LONGEST: Duration = Duration::from_secs(600);
+
+/// Returns true if the address looks like one that a hearthd added.
+pub fn is_a_daemons(address: &Address) -> bool {
+    match address.made_by {
+        Some(number) => number == MADE_BY_US,
+        None => address.valid.is_some_and(|left| left <= LONGEST),
+    }
+}
+
+impl AddressAgent {
+    /// Treats the short-lived addresses that have no protocol number as those of the previous daemon. Linux before 5.18 and
+    /// the first release of hearthd store no such number. Call this only if a daemon has run since the node booted.
+    ///
+    /// # Errors
+    /// The addresses cannot be listed.
+    pub fn inherit_unmarked(&self) -> io::Result<()> {
+        let snapshot = Snapshot::read()?;
+        self.added().extend(snapshot.addresses.iter().filter(|it| is_a_daemons(it)).map(|address| address.ip));
+        Ok(())
+    }
+
+    pub(super) fn added(&self) -> MutexGuard<'_, BTreeSet<IpAddr>> {
+        self.added.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns true if this daemon or a previous one added the address. Any other address is neither taken over nor removed,
+    /// because the node could lose its network.
+    pub(crate) fn is_ours(&self, address: &Address) -> bool {
+        self.held.lock().get(&address.ip).is_some_and(|held| held.index == address.index)
+            || self.was_added_by_hearthd(address)
+    }
+
+    pub(super) fn was_added_by_hearthd(&self, address: &Address) -> bool {
+        is_a_daemons(address) && (address.made_by.is_some() || self.added().contains(&address.ip))
+    }
+
+    /// Returns where this node has the address of `spec` although hearthd did not add it.
+    ///
+    /// A permanent address on loopback does not count unless `spec` names that interface: an LVS real server has its virtual
+    /// IP there, and keeps it while it is the director (R-LEASE-13).
+    pub fn find_foreign<'a>(&self, spec: &AddressSpec, snapshot: &'a Snapshot) -> Option<(&'a Address, &'a Link)> {
+        snapshot.holders(spec.ip).find(|(address, link)| {
+            let is_real_server =
+                link.is_loopback() && address.valid.is_none() && spec.interface.as_ref() != Some(&link.name);
+            !is_real_server && !self.is_ours(address)
+        })
+    }
+
+    /// Returns those of `ips` that this node has although hearthd did not add them.
+    ///
+    /// # Errors
+    /// The addresses cannot be listed.
+    pub fn the_machines_own(&self, ips: &[IpAddr]) -> io::Result<BTreeSet<IpAddr>> {
+        let snapshot = Snapshot::read()?;
+        let is_own = |ip: &&IpAddr| snapshot.holders(**ip).any(|(address, _)| !self.is_ours(address));
+        Ok(ips.iter().filter(is_own).copied().collect())
+    }
+
+    /// Returns those of `ips` that this node has on loopback, as a real server does.
+    ///
+    /// # Errors
+    /// The addresses cannot be listed.
+    pub fn behind_directors(&self, ips: &BTreeSet<IpAddr>) -> io::Result<BTreeSet<IpAddr>> {
+        let snapshot = Snapshot::read()?;
+        let is_behind = |ip: &&IpAddr| snapshot.holders(**ip).any(|(_, link)| link.is_loopback());
+        Ok(ips.iter().filter(is_behind).copied().collect())
+    }
+}

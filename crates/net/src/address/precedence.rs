@@ -1,0 +1,79 @@
+//! Keeps the kernel from choosing an IPv4 virtual IP as the source of the node's own traffic.
+//!
+//! The kernel sends from the first address of a network, and for broadcasts from the first address of the interface. A
+//! virtual IP must therefore be listed after the node's own addresses, and must not bring a route that hides theirs.
+
+use super::{AddressAgent, request, set};
+use crate::held::HeldAddress;
+use crate::link::{Address, Snapshot, contains};
+use std::io;
+use std::net::IpAddr;
+use std::time::Duration;
+
+impl AddressAgent {
+    /// Finds virtual IPs that take precedence over the node's own addresses, for example after a network manager has removed
+    /// and added those. The next renewal of their lifetime adds them again in the right order.
+    pub fn review_precedence(&self, snapshot: &Snapshot) {
+        let ipv4 = || snapshot.addresses.iter().enumerate().filter(|(_, address)| address.ip.is_ipv4());
+        let (ours, own): (Vec<_>, Vec<_>) = ipv4().partition(|(_, address)| self.is_ours(address));
+        let precedes_own = |(position, address): &&(usize, &Address)| {
+            let is_hidden = |other: &Address| !is_secondary(other) || shares_network(address, other);
+            let is_later = |(at, other): &(usize, &Address)| at > position && other.index == address.index;
+            !is_secondary(address) && own.iter().any(|other| is_later(other) && is_hidden(other.1))
+        };
+        let primaries: Vec<&Address> = ours.iter().filter(precedes_own).map(|(_, address)| *address).collect();
+        for (_, address) in &ours {
+            let overlapping = overlapping(own.iter().map(|(_, own)| *own), address);
+            let has_route = address.flags & libc::IFA_F_NOPREFIXROUTE == 0;
+            // A secondary address would be promoted in place of its primary.
+            if primaries.iter().any(|primary| shares_network(primary, address)) || has_route == overlapping.is_some() {
+                let mut all = self.held.change();
+                let is_same = |held: &&mut HeldAddress| (held.index, held.prefix) == (address.index, address.prefix);
+                if let Some(held) = all.get_mut(&address.ip).filter(is_same) {
+                    (held.misplaced, held.overlapping) = (true, overlapping);
+                }
+            }
+        }
+    }
+
+    /// Returns the value of [`HeldAddress::overlapping`] for an address that is about to be added.
+    pub(super) fn overlapping(&self, snapshot: &Snapshot, ip: IpAddr, prefix: u8, index: u32) -> Option<(IpAddr, u8)> {
+        let own = snapshot.addresses.iter().filter(|own| ip.is_ipv4() && own.index == index && !self.is_ours(own));
+        overlapping(own, &Address::new(index, ip, prefix))
+    }
+
+    /// Deletes an address and adds it again, which lists it last.
+    ///
+    /// Meanwhile the interface has the address with another prefix, so that no packet is lost and the kernel keeps the
+    /// routes that name the address as their source.
+    pub(super) fn add_again(&self, ip: IpAddr, held: &HeldAddress, lifetime: Duration) -> io::Result<()> {
+        let prefix = if held.prefix == 32 { 31 } else { 32 };
+        // `overlapping` keeps the kernel from adding a route for the placeholder.
+        let placeholder = HeldAddress { prefix, broadcast: None, overlapping: Some((ip, 0)), ..held.clone() };
+        let delete = |prefix| match request(&self.netlink, libc::RTM_DELADDR, 0, ip, prefix, held.index, |_| {}) {
+            Err(error) if error.raw_os_error() == Some(libc::EADDRNOTAVAIL) => Ok(()),
+            other => other,
+        };
+        set(&self.netlink, ip, &placeholder, Some(lifetime))?;
+        let added = delete(held.prefix).and_then(|()| set(&self.netlink, ip, held, Some(lifetime)));
+        added.and(delete(prefix))
+    }
+}
+
+/// Returns the address and prefix length of an own network that overlaps the network of `address` without being equal to it.
+fn overlapping<'a>(own: impl Iterator<Item = &'a Address> + Clone, address: &Address) -> Option<(IpAddr, u8)> {
+    if address.prefix == 32 || own.clone().any(|own| shares_network(own, address)) {
+        return None;
+    }
+    let overlaps =
+        |own: &&Address| own.index == address.index && (contains(own, address.ip) || contains(address, own.ip));
+    own.filter(overlaps).min_by_key(|own| own.prefix).map(|own| (own.ip, own.prefix))
+}
+
+fn is_secondary(address: &Address) -> bool {
+    address.flags & libc::IFA_F_SECONDARY != 0
+}
+
+fn shares_network(one: &Address, other: &Address) -> bool {
+    (one.index, one.prefix) == (other.index, other.prefix) && contains(one, other.ip)
+}

@@ -1,0 +1,155 @@
+//! Source addresses for the daemon's own packets: heartbeats and pings.
+//!
+//! The kernel prefers a virtual IP while `IPsrcaddr` is active, and while a network manager has removed the node's own
+//! address. Firewalls drop such heartbeats, and so does the address gate once the lease has ended. A virtual IP is recognised
+//! by its protocol number, which Linux stores from version 5.18 on.
+
+use crate::link::{Address, Snapshot, contains};
+use crate::onlink::MADE_BY_US;
+use nix::sys::socket::{ControlMessage, MsgFlags, SockaddrStorage, sendmsg};
+use socket2::{Domain, SockAddr, Socket, Type};
+use std::collections::BTreeMap;
+use std::io::{self, IoSlice};
+use std::net::{IpAddr, SocketAddr};
+use std::os::fd::AsRawFd;
+use std::time::{Duration, Instant};
+
+/// How long the source for a neighbour is used before the kernel's routes are queried again.
+const REUSE: Duration = Duration::from_secs(1);
+
+/// The source address for one destination.
+#[derive(Clone, Debug)]
+struct Selection {
+    /// The source that the kernel would have used.
+    preferred: IpAddr,
+    source: Address,
+    /// Whether `source` is `preferred` or on the same interface, so that no better replacement can appear.
+    is_final: bool,
+    selected_at: Instant,
+}
+
+/// A sender of datagrams that never uses a virtual IP as their source.
+///
+/// It lists the node's addresses only when the kernel's choice changes, because listing them can block.
+#[derive(Debug, Default)]
+pub struct SourceSelector {
+    interface: Option<String>,
+    selections: BTreeMap<IpAddr, Selection>,
+}
+
+impl SourceSelector {
+    /// Creates a selector for a socket that is bound to `interface`.
+    pub fn on(interface: &str) -> SourceSelector {
+        SourceSelector { interface: Some(interface.to_owned()), selections: BTreeMap::new() }
+    }
+
+    /// Sends `packet` from one of the node's own addresses.
+    ///
+    /// # Errors
+    /// Those of `sendmsg`, or `AddrNotAvailable` if the node has only virtual IPs to send from.
+    pub fn send(&mut self, socket: &Socket, packet: &[u8], to: SocketAddr) -> io::Result<()> {
+        let sent = send_from(socket, packet, self.select(to)?, to);
+        let source_is_gone = |error: &io::Error| matches!(error.raw_os_error(), Some(libc::ENETUNREACH | libc::EINVAL));
+        if sent.as_ref().is_err_and(source_is_gone) && self.selections.contains_key(&to.ip()) {
+            self.selections.clear();
+            return send_from(socket, packet, self.select(to)?, to);
+        }
+        sent
+    }
+
+    /// Returns the source for `to`, or `None` to leave the choice to the kernel.
+    fn select(&mut self, to: SocketAddr) -> io::Result<Option<IpAddr>> {
+        let destination = to.ip();
+        if let Some(known) = self.selections.get(&destination)
+            && known.selected_at.elapsed() < REUSE
+            && known.is_final
+            && contains(&known.source, destination)
+        {
+            return Ok(Some(known.source.ip));
+        }
+        let Some(preferred) = self.preferred_source(to) else { return Ok(None) };
+        let is_reusable = |known: &&Selection| known.preferred == preferred && known.is_final;
+        let for_destination = self.selections.get(&destination).filter(is_reusable);
+        let unreplaced = || self.selections.values().find(|known| known.source.ip == preferred);
+        let (source, is_final) = match for_destination.or_else(unreplaced) {
+            Some(known) => (known.source.clone(), true),
+            None => {
+                // A heartbeat from the wrong address is better than none.
+                let Ok(snapshot) = Snapshot::read() else { return Ok(None) };
+                let Some(found) = own_source(&snapshot, self.interface.as_deref(), preferred, destination)? else {
+                    return Ok(None);
+                };
+                found
+            }
+        };
+        let ip = source.ip;
+        self.selections.insert(destination, Selection { preferred, source, is_final, selected_at: Instant::now() });
+        Ok(Some(ip))
+    }
+
+    /// Queries the kernel's routes by connecting a UDP socket, which sends nothing.
+    fn preferred_source(&self, to: SocketAddr) -> Option<IpAddr> {
+        let socket = Socket::new(Domain::for_address(to), Type::DGRAM, None).ok()?;
+        if let Some(interface) = &self.interface {
+            socket.bind_device(Some(interface.as_bytes())).ok()?;
+        }
+        socket.set_broadcast(true).ok()?;
+        socket.connect(&SockAddr::from(to)).ok()?;
+        Some(socket.local_addr().ok()?.as_socket()?.ip()).filter(|ip| !ip.is_unspecified())
+    }
+}
+
+/// Returns `preferred`, or the best replacement if it is a virtual IP, with the value for [`Selection::is_final`].
+/// Returns `None` if the node does not have `preferred` any more.
+fn own_source(
+    snapshot: &Snapshot,
+    interface: Option<&str>,
+    preferred: IpAddr,
+    destination: IpAddr,
+) -> io::Result<Option<(Address, bool)>> {
+    let is_virtual = |address: &Address| address.made_by == Some(MADE_BY_US);
+    let holders = || snapshot.holders(preferred).map(|(address, _)| address);
+    let Some(virtual_ip) = holders().find(|address| is_virtual(address)) else {
+        return Ok(holders().next().map(|own| (own.clone(), true)));
+    };
+    let index = interface.and_then(|name| snapshot.link(name)).map_or(virtual_ip.index, |link| link.index);
+    let is_link_local = |ip: IpAddr| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+    let is_usable = |own: &&Address| {
+        let is_in_scope = !is_link_local(own.ip) || own.index == index;
+        let is_ready = own.flags & (libc::IFA_F_TENTATIVE | libc::IFA_F_DADFAILED) == 0;
+        own.ip.is_ipv4() == preferred.is_ipv4() && !own.ip.is_loopback() && is_in_scope && is_ready
+    };
+    let candidates = snapshot.addresses.iter().filter(is_usable);
+    // A real server has the virtual IP on lo as well.
+    let candidates = candidates.filter(|own| !snapshot.holders(own.ip).any(|(address, _)| is_virtual(address)));
+    let rank = |own: &&Address| {
+        let other_scope = is_link_local(own.ip) != is_link_local(preferred);
+        (other_scope, own.index != index, !contains(own, destination), own.flags & libc::IFA_F_DEPRECATED != 0)
+    };
+    let own = candidates.min_by_key(rank).ok_or_else(|| {
+        io::Error::new(io::ErrorKind::AddrNotAvailable, "this node has only virtual IPs to send from")
+    })?;
+    Ok(Some((own.clone(), own.index == index && is_link_local(own.ip) == is_link_local(preferred))))
+}
+
+fn send_from(socket: &Socket, packet: &[u8], source: Option<IpAddr>, to: SocketAddr) -> io::Result<()> {
+    let send = |control: &[ControlMessage<'_>]| {
+        let to = SockaddrStorage::from(to);
+        sendmsg(socket.as_raw_fd(), &[IoSlice::new(packet)], control, MsgFlags::empty(), Some(&to))
+    };
+    // On older kernels an interface index of 0 would undo the socket's binding to its interface.
+    let index = || socket.device_index_v4().map(|index| index.map_or(0, u32::from));
+    match source {
+        None => send(&[]),
+        Some(IpAddr::V4(ip)) => send(&[ControlMessage::Ipv4PacketInfo(&libc::in_pktinfo {
+            ipi_ifindex: index()? as libc::c_int,
+            ipi_spec_dst: libc::in_addr { s_addr: ip.to_bits().to_be() },
+            ipi_addr: libc::in_addr { s_addr: 0 },
+        })]),
+        Some(IpAddr::V6(ip)) => send(&[ControlMessage::Ipv6PacketInfo(&libc::in6_pktinfo {
+            ipi6_addr: libc::in6_addr { s6_addr: ip.octets() },
+            ipi6_ifindex: index()? as _,
+        })]),
+    }?;
+    Ok(())
+}
