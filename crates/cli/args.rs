@@ -4,9 +4,6 @@ use clap::{Args, Parser, Subcommand};
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-/// Where the daemon listens unless told otherwise.
-pub(crate) const DEFAULT_SOCKET: &str = "/run/hearth/control";
-
 const AFTER: &str = "Exit codes: 0 done, 1 what was asked is not so, 2 error, 3 usage, 4 no daemon answers, \
 5 refused: no quorum, 6 configuration.\n\
 Called as cl_status, hb_standby, hb_takeover or crm_mon (links to this file) it does what these did.";

@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
+/// Where the daemon listens unless told otherwise.
+pub(crate) const DEFAULT_SOCKET: &str = "/run/hearth/control";
 /// The daemon answers at all times; one that does not within this span is stuck.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 /// A longer answer is not the daemon's: 10,000 events of 1 KB each are 10 MB.

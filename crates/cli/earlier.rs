@@ -1,11 +1,9 @@
 //! Events of earlier runs of hearthd on this node. They are read from the daemon's stored history; a run that has none there is
 //! reconstructed from its recording, as far as that is certain.
 
-use crate::args::DEFAULT_SOCKET;
+use crate::connection::DEFAULT_SOCKET;
 use crate::replay::confirmed;
-use hearth_config::Hidden;
 use hearth_control::TimelineEvent;
-use hearth_controller::Controller;
 use hearth_recording::{Item, Reader};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -152,17 +150,4 @@ pub(crate) fn files(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
     }
     files.sort();
     Ok(files)
-}
-
-/// A recording has names as they are, with the passwords that people put into them: stars are shown.
-pub(crate) fn hide_passwords(events: &mut [TimelineEvent], node: Option<&Controller>) {
-    let mut hidden = Hidden::default();
-    hidden.learn(node.into_iter().flat_map(Controller::resource_names));
-    // Some have left the files since.
-    hidden.learn(events.iter().map(|event| event.subject.as_str()));
-    if !hidden.is_empty() {
-        for event in events {
-            (event.subject, event.text) = (hidden.shown(&event.subject), hidden.shown(&event.text));
-        }
-    }
 }

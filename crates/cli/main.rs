@@ -70,7 +70,8 @@ fn main() -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().collect();
     let called =
         arguments.first().map(|name| Path::new(name).file_name().unwrap_or(name).to_string_lossy().into_owned());
-    let socket = std::env::var_os("HEARTH_SOCKET").map_or_else(|| PathBuf::from(args::DEFAULT_SOCKET), PathBuf::from);
+    let socket =
+        std::env::var_os("HEARTH_SOCKET").map_or_else(|| PathBuf::from(connection::DEFAULT_SOCKET), PathBuf::from);
     let rest = || arguments.iter().skip(1).map(|word| word.to_string_lossy().into_owned()).collect::<Vec<_>>();
     if arguments.get(1).is_some_and(|word| word == demo::stage::LAB_HELPER) {
         return hearth_lab::host::main(arguments.into_iter().skip(2).collect());

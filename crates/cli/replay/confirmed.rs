@@ -3,8 +3,7 @@
 //! A recording holds inputs, and with each a checksum of all outputs so far. While the checksums match, a replay produces exactly the
 //! events of the daemon that recorded it. From the first mismatch on it may produce events that never happened.
 
-use super::{events as events_of, timeline};
-use crate::earlier::hide_passwords;
+use super::outputs::{events as events_of, hide_passwords, timeline};
 use hearth_control::{Reply, Request, TimelineEvent};
 use hearth_controller::{Controller, Input, Output};
 use hearth_recording::Replay;

@@ -3,20 +3,20 @@
 pub(crate) mod confirmed;
 mod diff;
 mod load;
+mod outputs;
 mod step;
 mod words;
 
 use crate::args::ReplayOptions;
 use crate::clock;
-use crate::earlier::hide_passwords;
 use crate::page::{Look, Page, Tone, write_out};
 use crate::report::newest_recording;
 use crate::timeline::{Drawing, json_lines};
 use crate::trouble::{Exit, Trouble};
 use hearth_control::TimelineEvent;
-use hearth_controller::{Event, Output};
 use hearth_recording::{Replay, Step};
 use jiff::civil::{DateTime, Time};
+use outputs::{events, hide_passwords, timeline};
 use serde_json::json;
 
 /// Runs the recording through and tells it.
@@ -200,16 +200,4 @@ impl Telling<'_> {
 
 fn inputs(count: u64) -> String {
     if count == 1 { "1 input".to_owned() } else { format!("{count} inputs") }
-}
-
-fn events(step: &Step) -> impl Iterator<Item = &Event> {
-    step.outputs.iter().filter_map(|output| match output {
-        Output::Event(event) => Some(event),
-        _ => None,
-    })
-}
-
-fn timeline(event: &Event, replay: &Replay<'_>) -> TimelineEvent {
-    let run = replay.head().map(|head| head.incarnation.to_string());
-    TimelineEvent { run, wall_ms: replay.wall_ms(event.at), ..event.into() }
 }

@@ -1,6 +1,7 @@
 //! Going through a recording by hand: forwards, backwards, to a moment, with the state at each.
 
-use super::{Until, diff, events, timeline, words};
+use super::outputs::{events, timeline};
+use super::{Until, diff, words};
 use crate::clock;
 use crate::page::{Look, Page, Tone, clean, write_out};
 use crate::timeline::Drawing;
