@@ -4,7 +4,7 @@
 //! other script. What waits is bounded, and what does not fit is reported as not told at once.
 
 use crate::clock;
-use crate::control::hidden;
+use crate::hidden;
 use crate::messages::Post;
 use hearth_agents::{alert, script::Scripts};
 use hearth_controller::{Alert, Input};

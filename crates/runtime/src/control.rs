@@ -1,9 +1,9 @@
 //! The control socket: JSON lines, root and group haclient, bounded in every direction. Group hearth-view only looks.
 
 mod availability;
-pub(crate) mod hidden;
 
 use crate::clock;
+use crate::hidden;
 use crate::messages::Post;
 use availability::Availability;
 use hearth_control::{Reply, Request, TimelineEvent};

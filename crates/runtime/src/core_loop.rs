@@ -7,16 +7,16 @@ mod hearing;
 mod obey;
 
 use crate::clock;
-use crate::control::hidden;
 use crate::gatekeeper::Gatekeeper;
+use crate::hidden;
 use crate::messages::{Mailbox, News, Persist, Reloaded, ToMain};
 use crate::peers::PeerAddresses;
+use crate::priority::Priority;
 use crate::recorder::Recorder;
 use crate::refused::RefusedCount;
 use crate::rhythm::Rhythm;
 use crate::self_fence::Trigger;
 use crate::signers::Signers;
-use crate::threads::Priority;
 use crate::voice::{SharedVoice, Voice};
 use crate::volatile::LeaseFile;
 use crate::waiting::Waiting;

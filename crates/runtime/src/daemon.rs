@@ -2,113 +2,33 @@
 
 use crate::clock;
 use crate::core_loop::Core;
-use crate::files::{self, System};
 use crate::gatekeeper::Gatekeeper;
 use crate::history::History;
 use crate::log::Log;
 use crate::main_thread::Main;
 use crate::media::Media;
 use crate::messages::{News, Persist, Post, mailbox};
-use crate::ops::tools;
 use crate::orders::Orders;
 use crate::peers::PeerAddresses;
+use crate::priority::Priority;
 use crate::recorder::Recorder;
 use crate::self_fence::Trigger;
-use crate::storage::{Storage, StorageError, written_ago};
-use crate::threads::{self, Priority};
+use crate::setup::{DaemonError, Folders, ring};
+use crate::storage::{Storage, written_ago};
+use crate::sys::STACK;
+use crate::threads;
 use crate::urgent;
 use crate::voice::SharedVoice;
 use crate::volatile::Volatile;
 use crate::watchdog::WatchdogThread;
 use hearth_agents::process::become_subreaper;
-use hearth_agents::script::Scripts;
-use hearth_config::{Config, KeyMethod, Level, Sources};
+use hearth_config::Config;
 use hearth_controller::{Controller, Start, StartError};
 use hearth_net::AddressAgent;
 use hearth_types::{Incarnation, NodeIdentity};
-use hearth_wire::{KeyRing, Method};
 use std::fs::File;
 use std::io::{self, Read};
-use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
-
-/// What the heartbeat and storage threads need; the system's default would be 8 MiB each.
-pub(crate) const STACK: usize = 512 << 10;
-
-/// Where everything lies.
-#[derive(Clone, Debug)]
-pub struct Folders {
-    /// ha.cf, haresources, authkeys: `/etc/ha.d`.
-    pub config: PathBuf,
-    /// What outlives the machine's power: `/var/lib/hearth`.
-    pub state: PathBuf,
-    /// What outlives the daemon: `/run/hearth`.
-    pub run: PathBuf,
-}
-
-/// Why a run did not begin, or ended badly.
-#[derive(Debug, thiserror::Error)]
-pub enum DaemonError {
-    /// The files have errors; all complaints, rendered for people.
-    #[error("{0}")]
-    Complaints(String),
-    /// The files are good in themselves, and something else speaks against them.
-    #[error("{0}")]
-    Configuration(String),
-    /// The state cannot be used.
-    #[error(transparent)]
-    Storage(#[from] StorageError),
-    /// The state was written by something else, or is damaged inside.
-    #[error("the state in {folder} cannot be used: {error}; it is left as it is")]
-    State {
-        /// Folder.
-        folder: String,
-        /// Why.
-        error: String,
-    },
-    /// The machine refuses something that nothing goes without.
-    #[error("{what}: {error}")]
-    Machine {
-        /// What.
-        what: String,
-        /// Why.
-        error: io::Error,
-    },
-}
-
-/// Reads and checks the files of a folder; warnings and notes come with the value, rendered. `node` replaces the host's
-/// name, as a file nodeinfo does.
-///
-/// # Errors
-/// [`DaemonError::Complaints`] with every complaint of all three files.
-pub fn configuration(folders: &Folders, node: Option<&str>) -> Result<(Config, String), DaemonError> {
-    parsed(&sources(folders, node)?, folders)
-}
-
-/// The files of a folder as text.
-pub(crate) fn sources(folders: &Folders, node: Option<&str>) -> Result<Sources, DaemonError> {
-    let mut sources =
-        files::read(&folders.config).map_err(|error| DaemonError::Complaints(format!("error: {error}\n")))?;
-    if let Some(node) = node {
-        sources.nodeinfo = Some(node.to_owned());
-    }
-    Ok(sources)
-}
-
-/// What they say, with warnings and notes.
-pub(crate) fn parsed(sources: &Sources, folders: &Folders) -> Result<(Config, String), DaemonError> {
-    evaluated(sources, hearth_config::parse(sources, &System::new(&folders.config)))
-}
-
-/// Returns the configuration with its rendered warnings, or all diagnostics if any is an error.
-pub(crate) fn evaluated(sources: &Sources, parsed: hearth_config::Parsed) -> Result<(Config, String), DaemonError> {
-    let text = files::render(sources, &parsed.complaints, false);
-    parsed.config.iter().for_each(crate::control::hidden::learn_secrets);
-    match parsed.config {
-        Some(config) if parsed.complaints.iter().all(|complaint| complaint.level < Level::Error) => Ok((config, text)),
-        _ => Err(DaemonError::Complaints(text)),
-    }
-}
 
 /// Runs until an orderly end, and returns its reason.
 ///
@@ -210,19 +130,6 @@ fn record(folders: &Folders, size: u64, start: &Start) -> Option<Recorder> {
     begun.inspect_err(|error| tracing::warn!("this run is not recorded: {}: {error}", folder.display())).ok()
 }
 
-pub(crate) fn ring(config: &Config) -> Result<KeyRing, String> {
-    let method = |method| match method {
-        KeyMethod::Crc => Method::Crc,
-        KeyMethod::Md5 => Method::Md5,
-        KeyMethod::Sha1 => Method::Sha1,
-        KeyMethod::Sha256 => Method::Sha256,
-        KeyMethod::AesSiv => Method::AesSiv,
-    };
-    let keys = config.keys.keys.iter().map(|(index, key)| (*index, method(key.method), key.text.clone()));
-    let ring = KeyRing::new(&config.cluster.name, config.keys.signing, keys).map_err(|error| error.to_string())?;
-    Ok(ring.held_at(config.cluster.wire_version))
-}
-
 fn random() -> io::Result<[u64; 3]> {
     let mut bytes = [0; 24];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
@@ -247,19 +154,4 @@ fn store(mut storage: Storage, post: Post, realtime: Option<u8>) -> io::Result<m
         }
     })?;
     Ok(sender)
-}
-
-pub(crate) fn scripts(config: &Config, folders: &Folders) -> Scripts {
-    let shipped = std::env::var_os("HEARTH_RESOURCE_DIR").unwrap_or_else(|| "/usr/lib/hearth/resource.d".into());
-    let logging = &config.cluster.logging;
-    let scripts = Scripts::usual(&folders.config, shipped.as_ref(), config.cluster.local.clone())
-        .with_env(&config.cluster.env)
-        .with_logging(
-            logging.debug,
-            logging.logfile.as_deref(),
-            logging.debugfile.as_deref(),
-            logging.facility.as_deref(),
-        );
-    let tools = tools::folder(&folders.run).map(|folder| (folder, folders.run.join("control")));
-    Scripts { tools, ..scripts }
 }

@@ -5,7 +5,7 @@
 //! sees the gap in their numbers. A line that a crash has cut short is skipped.
 
 use crate::clock;
-use crate::control::hidden;
+use crate::hidden;
 use hearth_control::TimelineEvent;
 use hearth_controller::Event;
 use hearth_types::Incarnation;
@@ -58,7 +58,7 @@ impl History {
         RUN.get_or_init(|| run.to_string());
         let (commands, received) = mpsc::sync_channel(QUEUE);
         let writer = Writer { directory: state.join(DIRECTORY), file: None, limit: FILE_MAX };
-        let thread = std::thread::Builder::new().name("history".into()).stack_size(crate::daemon::STACK);
+        let thread = std::thread::Builder::new().name("history".into()).stack_size(crate::sys::STACK);
         thread.spawn(move || writer.run(&received))?;
         Ok(History { commands })
     }

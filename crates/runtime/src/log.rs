@@ -1,6 +1,6 @@
 //! Log lines: one table from event to level and fields; to the journal, a file, or stderr; bounded per second.
 
-use crate::control::hidden;
+use crate::hidden;
 use hearth_config::Logging;
 use hearth_controller::{Event, Severity};
 use std::fs::{File, OpenOptions};

@@ -2,7 +2,6 @@
 
 use crate::alerts::Alerts;
 use crate::control::{self, Askers, ReloadAsked};
-use crate::daemon::{DaemonError, Folders, scripts};
 use crate::fences;
 use crate::files::System;
 use crate::history::History;
@@ -14,6 +13,7 @@ use crate::ops::Ops;
 use crate::orders::Orders;
 use crate::pings;
 use crate::reload::{Answer, Edit, Files, Fresh, Reading, changes, has_read, try_realtime};
+use crate::setup::{DaemonError, Folders, scripts};
 use crate::slots::{Claims, Pill, Slots};
 use hearth_agents::process::Reaper;
 use hearth_agents::runner::Agents;

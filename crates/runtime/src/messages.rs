@@ -108,7 +108,7 @@ impl Post {
 
     /// Hands over an input.
     pub(crate) fn input(&self, mut input: Input) {
-        crate::control::hidden::mask_output(&mut input);
+        crate::hidden::mask_output(&mut input);
         self.send(News::Input(Box::new(input)));
     }
 }

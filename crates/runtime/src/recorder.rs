@@ -8,7 +8,7 @@ mod keeper;
 mod tests;
 
 use crate::clock;
-use crate::control::hidden;
+use crate::hidden;
 use hearth_controller::{Controller, Input, Output, Start};
 use hearth_recording::{Begin, Check, Head};
 use hearth_types::Timestamp;
@@ -91,7 +91,7 @@ impl Recorder {
         let (done, ended) = mpsc::channel();
         let cluster = &start.config.cluster;
         let realtime = cluster.realtime.then_some(cluster.rtprio);
-        std::thread::Builder::new().name("recorder".into()).stack_size(crate::daemon::STACK).spawn(move || {
+        std::thread::Builder::new().name("recorder".into()).stack_size(crate::sys::STACK).spawn(move || {
             crate::urgent::here(realtime);
             keeper.run(from, &taken);
             // Nobody waits where the daemon ends otherwise.
@@ -190,8 +190,7 @@ impl Recorder {
                 to.send(note)
             })
         };
-        if std::thread::Builder::new().name("recorder-end".into()).stack_size(crate::daemon::STACK).spawn(rest).is_ok()
-        {
+        if std::thread::Builder::new().name("recorder-end".into()).stack_size(crate::sys::STACK).spawn(rest).is_ok() {
             let _ = ended.recv_timeout(LAST);
         }
     }

@@ -1,14 +1,15 @@
 //! A reload under way: the three files are read beside everything else, then used or refused whole.
 
-use crate::control::hidden;
-use crate::daemon::{DaemonError, Folders, STACK, parsed, ring, sources};
 use crate::files::{self, NOT_STARTED};
+use crate::hidden;
 use crate::log::Opened;
 use crate::media::{self, Ready};
 use crate::messages::{MayReload, News, Post, Reloaded};
 use crate::self_fence::Trigger;
+use crate::setup::{DaemonError, Folders, parsed, ring, sources};
 use crate::signers::keys_gone;
 use crate::sys;
+use crate::sys::STACK;
 use hearth_config::{ClusterConfig, Config, ListChange, Sources, reload_refusals, with_devices_of};
 use hearth_control::Reply;
 use hearth_net::Gate;

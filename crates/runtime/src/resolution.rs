@@ -3,8 +3,9 @@
 //! At boot the name server may come up after hearthd. A node that started without a heartbeat path or a ping node could take
 //! its peer for dead, so the daemon starts only when it has every address.
 
-use crate::daemon::{DaemonError, Folders, STACK, evaluated, sources};
 use crate::files::System;
+use crate::setup::{DaemonError, Folders, evaluated, sources};
+use crate::sys::STACK;
 use crate::sys::signal_within;
 use hearth_config::{Config, Level};
 use nix::sys::signal::{SigSet, Signal};

@@ -5,6 +5,9 @@ use nix::unistd::Pid;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 
+/// What the heartbeat and storage threads need; the system's default would be 8 MiB each.
+pub(crate) const STACK: usize = 512 << 10;
+
 /// The calling thread.
 pub(crate) const HERE: Pid = Pid::from_raw(0);
 

@@ -1,7 +1,7 @@
 //! One input goes through the controller, and what that orders is done here or handed on.
 
 use super::Loop;
-use crate::control::hidden;
+use crate::hidden;
 use crate::messages::{Persist, ToMain};
 use crate::recorder::Recorder;
 use hearth_control::Request;

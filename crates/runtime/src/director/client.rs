@@ -1,7 +1,7 @@
 //! The other side: asks a director, and starts one where none runs.
 
 use super::place::{ListenerGuard, Place};
-use crate::daemon::Folders;
+use crate::setup::Folders;
 use hearth_agents::balance::BalanceOps;
 use hearth_agents::runner::AddressFuture;
 use hearth_control::{BalanceReply, BalanceRequest, BalanceView};

@@ -21,8 +21,8 @@ pub use files::{File, Read, directors, file_of, is_kept, of_group, read};
 pub use hearth_director::balance::{Question, RealServer, VirtualServer};
 pub use hearth_lvs::real_server;
 
-use crate::daemon::{Folders, configuration};
 use crate::log::Log;
+use crate::setup::{Folders, configuration};
 use hearth_config::{Config, Logging};
 use hearth_control::{BalanceReply, BalanceRequest};
 use hearth_types::NodeName;

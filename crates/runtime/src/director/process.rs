@@ -12,7 +12,7 @@ use super::place::Place;
 use super::socket;
 use super::wire::{Said, Wire};
 use crate::clock;
-use crate::daemon::{Folders, scripts};
+use crate::setup::{Folders, scripts};
 use connections::Scans;
 use hearth_config::Config;
 use hearth_director::balance::{Agent, Load, Service, VirtualServer};

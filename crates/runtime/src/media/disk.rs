@@ -3,7 +3,7 @@
 
 use super::{Arrival, Failure, Links, Source};
 use crate::clock;
-use crate::slots::{SharedDisk, number, wall_ms};
+use crate::shared_disk::{SharedDisk, number, wall_ms};
 use hearth_slots::Courier;
 use hearth_types::{NodeName, Timestamp};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -76,7 +76,7 @@ impl Board {
         let courier = Courier::new(local.clone(), number().map_err(failed)?);
         let looker =
             Looker { path: device.into(), disk: None, courier, socket: other, shared: shared.clone(), ill: false };
-        let thread = std::thread::Builder::new().name("disk-link".into()).stack_size(crate::daemon::STACK);
+        let thread = std::thread::Builder::new().name("disk-link".into()).stack_size(crate::sys::STACK);
         thread.spawn(move || looker.run()).map_err(failed)?;
         Ok(Board { device: device.into(), socket, shared, trouble: None })
     }

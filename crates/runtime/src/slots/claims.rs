@@ -4,9 +4,9 @@
 //! sees for itself. There is one for the whole life of the daemon, and it never has two accesses under way: a write that
 //! comes about late must not fall upon one that was made after it.
 
-use super::{SharedDisk, wall_ms};
 use crate::clock;
 use crate::messages::Post;
+use crate::shared_disk::{SharedDisk, wall_ms};
 use hearth_controller::{Input, TiebreakerOrder, TiebreakerSeen};
 use hearth_slots::{Claimant, Known};
 use hearth_types::{ClaimWant, NodeName};
@@ -47,7 +47,7 @@ impl Claims {
 
 fn begin(local: NodeName, first: TiebreakerOrder, post: Post) -> io::Result<Sender<Option<TiebreakerOrder>>> {
     let (orders, waiting) = mpsc::channel();
-    std::thread::Builder::new().name("tiebreaker".into()).stack_size(crate::daemon::STACK).spawn(move || {
+    std::thread::Builder::new().name("tiebreaker".into()).stack_size(crate::sys::STACK).spawn(move || {
         let claimant = Claimant::new(local, first.other.clone());
         run(Claiming { path: PathBuf::from(&first.device), disk: None, claimant }, &waiting, &post);
     })?;

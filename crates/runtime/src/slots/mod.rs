@@ -5,13 +5,12 @@
 //! for itself, and an order that the disk does not answer in time is answered without it.
 
 mod claims;
-mod file;
 
 pub(crate) use claims::Claims;
-pub use file::SharedDisk;
 
 use crate::clock;
 use crate::messages::Post;
+use crate::shared_disk::{SharedDisk, number, wall_ms};
 use hearth_config::{SLOT_EVERY, SLOT_IO};
 use hearth_controller::{Input, SlotOrder, SlotSeen};
 use hearth_slots::{Found, Guard, Id, Keeper, Stated};
@@ -23,7 +22,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 /// An order of the controller to put a pill into a slot, or to say whether one would work.
 pub(crate) struct Pill {
@@ -126,7 +125,7 @@ fn begin(device: &str, local: NodeName, post: Post) -> io::Result<(Sender<Job>, 
     let over = Arc::new(AtomicBool::new(false));
     let (path, ends) = (PathBuf::from(device), over.clone());
     let boot = boot_id()?;
-    std::thread::Builder::new().name("shared-disk".into()).stack_size(crate::daemon::STACK).spawn(move || {
+    std::thread::Builder::new().name("shared-disk".into()).stack_size(crate::sys::STACK).spawn(move || {
         let keeper = Keeper::new(local, boot);
         let looker = Looker { path, disk: None, keeper, stated: None, waiting: BTreeMap::new(), post, over: ends };
         looker.run(&waiting);
@@ -143,18 +142,6 @@ fn boot_id() -> io::Result<Id> {
         *byte = pair[0] << 4 | pair[1];
     }
     Ok(id)
-}
-
-/// Milliseconds of wall time, for people.
-pub(crate) fn wall_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |span| span.as_millis() as u64)
-}
-
-/// A number that nothing had before.
-pub(crate) fn number() -> io::Result<u64> {
-    let mut bytes = [0; 8];
-    File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    Ok(u64::from_be_bytes(bytes).max(1))
 }
 
 /// What the thread knows.

@@ -33,7 +33,7 @@ pub(super) fn watch(folder: PathBuf) {
             }
         }
     };
-    let started = std::thread::Builder::new().name("disk-watch".into()).stack_size(crate::daemon::STACK).spawn(wait);
+    let started = std::thread::Builder::new().name("disk-watch".into()).stack_size(crate::sys::STACK).spawn(wait);
     if let Err(error) = started {
         tracing::error!("the disk is not watched ({error}): restart hearthd when there is room");
     }

@@ -1,7 +1,7 @@
 //! Whether the state and its log are encrypted, and the conversion of files that have the other form.
 
 use super::{Found, LOG, STATE, Storage, frame, parse_log, parse_state, read, replace, write_state};
-use crate::control::hidden;
+use crate::hidden;
 use crate::vault;
 use hearth_config::ClusterConfig;
 use std::fs::OpenOptions;

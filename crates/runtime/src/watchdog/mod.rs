@@ -90,7 +90,7 @@ impl WatchdogThread {
 fn begin(post: Post, realtime: Option<u8>) -> io::Result<(Sender<Order>, Receiver<()>)> {
     let (orders, ordered) = mpsc::channel();
     let (done, ended) = mpsc::channel();
-    std::thread::Builder::new().name("watchdog".into()).stack_size(crate::daemon::STACK).spawn(move || {
+    std::thread::Builder::new().name("watchdog".into()).stack_size(crate::sys::STACK).spawn(move || {
         if let Some(priority) = realtime {
             // The core loop has warned already where this is not allowed.
             let _ = crate::sys::realtime(crate::sys::HERE, priority);

@@ -3,12 +3,14 @@
 use hearth_slots::{Device, SECTOR};
 use nix::sys::stat::{SFlag, fstat};
 use std::fs::File;
+use std::io::{self, Read};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 /// One open disk.
-pub struct SharedDisk {
+pub(crate) struct SharedDisk {
     file: File,
     /// Room for a few sectors, and for what is lost to their alignment.
     room: Vec<u8>,
@@ -20,7 +22,7 @@ impl SharedDisk {
     ///
     /// # Errors
     /// It cannot be opened so; for people.
-    pub fn open(path: &Path) -> Result<SharedDisk, String> {
+    pub(crate) fn open(path: &Path) -> Result<SharedDisk, String> {
         let flags = libc::O_DIRECT | libc::O_DSYNC | libc::O_CLOEXEC;
         let opened = File::options().read(true).write(true).custom_flags(flags).open(path);
         let file = opened.map_err(|error| format!("it cannot be opened: {error}"))?;
@@ -56,6 +58,18 @@ impl Device for SharedDisk {
         let place = &self.room[lost..lost + bytes.len()];
         self.file.write_all_at(place, at).map_err(|error| format!("it cannot be written: {error}"))
     }
+}
+
+/// Milliseconds of wall time, for people.
+pub(crate) fn wall_ms() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |span| span.as_millis() as u64)
+}
+
+/// A number that nothing had before.
+pub(crate) fn number() -> io::Result<u64> {
+    let mut bytes = [0; 8];
+    File::open("/dev/urandom")?.read_exact(&mut bytes)?;
+    Ok(u64::from_be_bytes(bytes).max(1))
 }
 
 #[cfg(test)]
