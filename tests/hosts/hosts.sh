@@ -4,6 +4,7 @@
 # systemd-container.
 
 BASE_PACKAGES=systemd,systemd-sysv,dbus,iproute2,iputils-ping,procps,openssh-server
+SERVICE_PACKAGES="nginx-light postgresql mariadb-server redis-server tgt nfs-kernel-server resource-agents curl gawk libnfs-utils libiscsi-bin"
 LAB=
 
 # Debian as it is installed, once; later runs take what is there.
@@ -26,6 +27,26 @@ add_packages() {
             apt-get -q install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "$@"' sh "$@" \
         </dev/null >"$base.log" 2>&1 || { tail "$base.log" >&2 && return 1; }
     rm "$base/usr/sbin/policy-rc.d"
+}
+
+# make_services DIR: installs Debian with the databases and servers, once. None of them starts at boot.
+make_services() {
+    mkdir -p "$(dirname "$1")"
+    make_base "$1"
+    [ "$(cat "$1/.services" 2>/dev/null)" != "$SERVICE_PACKAGES" ] || return 0
+    echo "installing the services there: some minutes, once"
+    # shellcheck disable=SC2086
+    add_packages "$1" $SERVICE_PACKAGES
+    chroot "$1" systemctl --quiet disable postgresql mariadb mariadb.socket redis-server tgt nginx nfs-server
+    echo "$SERVICE_PACKAGES" >"$1/.services"
+}
+
+# install_hearth NAME PROGRAMS UNIT: copies the programs and the unit file to a running host and enables the unit.
+install_hearth() {
+    install -m 755 "$2/hearth" "$LAB/$1/root/usr/bin/hearth"
+    install -m 755 "$2/hearthd" "$LAB/$1/root/usr/sbin/hearthd"
+    install -m 644 "$3" "$LAB/$1/root/etc/systemd/system/hearthd.service"
+    on "$1" sh -c "systemctl daemon-reload && systemctl --quiet enable hearthd"
 }
 
 # begin BASE NAME...: starts them, eth0 10.77.0.N and eth1 10.77.1.N on two switches, and a client 10.77.0.100 beside them.
