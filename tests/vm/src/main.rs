@@ -24,7 +24,8 @@ fn main() -> ExitCode {
     let name = arguments.next().unwrap_or_default();
     match Path::new(&name).file_name().and_then(|name| name.to_str()) {
         _ if std::process::id() == 1 => guest::init::run(),
-        Some("vm-writer") => guest::writer::run(),
+        Some("vm-writer") => guest::writer::run(&arguments.collect::<Vec<_>>()),
+        Some("vm-holds") => guest::holds::run(),
         Some("fence_vm") => guest::switch::run(),
         Some("vm-talker") => guest::talker::run(&arguments.collect::<Vec<_>>()),
         _ => host::run(&arguments.collect::<Vec<_>>()),

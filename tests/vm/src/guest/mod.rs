@@ -1,5 +1,6 @@
 //! What runs inside of a guest beside Hearth.
 
+pub mod holds;
 pub mod init;
 pub mod ports;
 pub mod switch;

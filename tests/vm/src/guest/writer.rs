@@ -12,9 +12,9 @@ const LOG: &str = "/srv/log";
 /// Between two writes: without it emulation would take a whole processor for nothing but these.
 const PERIOD_MS: u16 = 5;
 
-/// Runs until it is ended or cannot write.
-pub fn run() -> ExitCode {
-    match write() {
+/// Runs until it is ended or cannot write. Optional arguments: the file, and the pause between writes in milliseconds.
+pub fn run(arguments: &[String]) -> ExitCode {
+    match write(arguments) {
         Ok(never) => match never {},
         Err(error) => {
             eprintln!("vm-writer: {error}");
@@ -23,10 +23,12 @@ pub fn run() -> ExitCode {
     }
 }
 
-fn write() -> io::Result<std::convert::Infallible> {
+fn write(arguments: &[String]) -> io::Result<std::convert::Infallible> {
+    let file = arguments.first().map_or(LOG, String::as_str);
+    let period_ms = arguments.get(1).map_or(Ok(PERIOD_MS), |text| text.parse()).map_err(io::Error::other)?;
     let mut tell = ports::open("write")?;
     let node = nix::unistd::gethostname()?.to_string_lossy().into_owned();
-    match work(&mut tell, &node) {
+    match work(&mut tell, &node, file, period_ms) {
         Ok(never) => match never {},
         Err(error) => {
             // The harness judges what came before it.
@@ -36,8 +38,8 @@ fn write() -> io::Result<std::convert::Infallible> {
     }
 }
 
-fn work(tell: &mut File, node: &str) -> io::Result<std::convert::Infallible> {
-    let mut log = OpenOptions::new().read(true).append(true).create(true).custom_flags(libc::O_SYNC).open(LOG)?;
+fn work(tell: &mut File, node: &str, file: &str, period_ms: u16) -> io::Result<std::convert::Infallible> {
+    let mut log = OpenOptions::new().read(true).append(true).create(true).custom_flags(libc::O_SYNC).open(file)?;
     let mut text = String::new();
     log.read_to_string(&mut text)?;
     let mut number = last(&text);
@@ -46,7 +48,7 @@ fn work(tell: &mut File, node: &str) -> io::Result<std::convert::Infallible> {
         number += 1;
         log.write_all(format!("{number:010} {node}\n").as_bytes())?;
         writeln!(tell, "wrote {number}")?;
-        pause(PERIOD_MS);
+        pause(period_ms);
     }
 }
 

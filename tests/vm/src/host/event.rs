@@ -36,6 +36,8 @@ pub enum What {
     Wrote(u64),
     /// The writer cannot go on.
     Trouble(String),
+    /// A periodic sample of the exclusive resources that the guest holds, separated by spaces.
+    Holds(String),
     /// The watchdog's time is up.
     Watchdog,
     /// The machine was reset; nothing of before runs.
@@ -55,6 +57,7 @@ impl fmt::Display for What {
             What::Opened(number) => write!(out, "writes, behind line {number}"),
             What::Wrote(number) => write!(out, "wrote line {number}"),
             What::Trouble(said) => write!(out, "cannot write: {said}"),
+            What::Holds(resources) => write!(out, "holds: {resources}"),
             What::Watchdog => out.write_str("its watchdog fires"),
             What::Reset => out.write_str("is reset"),
             What::Gone => out.write_str("has no power"),

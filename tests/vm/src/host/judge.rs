@@ -58,7 +58,7 @@ impl Judge {
                 self.lines.push(Line { number: *number, who: event.who, at: event.at });
             }
             What::Trouble(said) => self.complaints.push(format!("the writer of {} says {said}", NAMES[event.who])),
-            What::Up | What::Watchdog | What::Asked(..) => {}
+            What::Up | What::Holds(_) | What::Watchdog | What::Asked(..) => {}
         }
     }
 

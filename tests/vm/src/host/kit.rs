@@ -76,6 +76,12 @@ pub struct Kit {
     pub kernel: PathBuf,
     /// The first file system of every guest.
     pub base: Archive,
+    /// The name of the Debian package that the kernel comes from.
+    pub kernel_package: String,
+    /// The directory that caches downloads and images.
+    pub folder: PathBuf,
+    /// The directory of the programs under test.
+    pub programs: PathBuf,
 }
 
 /// Makes it, from what is cached below `folder` or from apt.
@@ -102,7 +108,14 @@ pub fn make(folder: &Path, programs: &Path) -> anyhow::Result<Kit> {
     if !fetched.lines().skip(1).eq(DRIVERS.iter().copied()) {
         fetch(folder, &parts)?;
     }
-    Ok(Kit { kernel: parts.join("vmlinux"), base: base(&parts, programs)? })
+    let complete = fs::read_to_string(parts.join("complete"))?;
+    Ok(Kit {
+        kernel: parts.join("vmlinux"),
+        base: base(&parts, programs)?,
+        kernel_package: complete.lines().next().unwrap_or_default().to_owned(),
+        folder: folder.to_owned(),
+        programs: programs.to_owned(),
+    })
 }
 
 /// Downloads, and takes out what is needed. What is half done is begun anew.
@@ -236,7 +249,7 @@ fn base(parts: &Path, programs: &Path) -> anyhow::Result<Archive> {
         archive.file(place, 0o755, &stripped(&program)?);
         libraries.extend(needed(&program)?);
     }
-    for name in ["usr/sbin/fence_vm", "usr/bin/vm-writer", "usr/bin/vm-talker"] {
+    for name in ["usr/sbin/fence_vm", "usr/bin/vm-writer", "usr/bin/vm-talker", "usr/bin/vm-holds"] {
         archive.link(name, "/init");
     }
     for library in libraries {
@@ -285,7 +298,7 @@ pub fn tool(archive: &mut Archive, name: &str) -> anyhow::Result<()> {
 }
 
 /// Without what only a debugger reads: it would be most of the memory of a guest.
-fn stripped(program: &Path) -> anyhow::Result<Vec<u8>> {
+pub fn stripped(program: &Path) -> anyhow::Result<Vec<u8>> {
     let out = tempfile::NamedTempFile::new()?;
     done(Command::new("strip").arg("-o").arg(out.path()).arg(program))?;
     Ok(fs::read(out.path())?)

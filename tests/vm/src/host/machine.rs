@@ -93,6 +93,7 @@ impl Machine {
         self.wires.plug(self.who, ends.cards, ends.line, gone)?;
         self.listen(run, ends.tell, told);
         self.listen(run, ends.write, wrote);
+        self.listen(run, ends.holds, |line| Some(What::Holds(line.into())));
         self.listen_qmp(run, ends.qmp, sender);
         self.listen_power(run, ends.power)?;
         std::thread::spawn(move || hear(ends.orders, &waiting));

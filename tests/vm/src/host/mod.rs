@@ -1,16 +1,19 @@
 //! The harness: makes guests, plays scenes, judges, and tells what was measured.
 
 mod cpio;
+mod debian;
 mod event;
 mod files;
 mod judge;
 mod kit;
 mod machine;
+mod nfs;
 mod outcome;
 mod qemu;
 mod scenes;
 mod script;
 mod stage;
+mod storage;
 mod wires;
 
 use nix::sys::signal::{SigSet, Signal};
@@ -20,7 +23,8 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 /// Plays the scenes whose names contain one of `wanted`: none means all, `short` the two that a check-in waits for, `lvs`
-/// virtual servers, `links` a bond, `disks` disks, `beside` figures of keepalived.
+/// virtual servers, `links` a bond, `disks` disks, `beside` figures of keepalived. The scenes on Debian guests,
+/// `nfs` and `storage [SCENE]...`, run only when they are named.
 pub fn run(wanted: &[String]) -> ExitCode {
     let began = Instant::now();
     end_in_order();
@@ -44,6 +48,8 @@ fn play(wanted: &[String]) -> anyhow::Result<bool> {
     let folder = programs.parent().map_or_else(PathBuf::new, |target| target.join("vm"));
     let kit = kit::make(&folder, &programs)?;
     match wanted {
+        [word] if word == "nfs" => nfs::play(&kit),
+        [word, names @ ..] if word == "storage" => storage::play(&kit, names),
         [one] if script::is_known(one) => script::play(&kit, Some(one)),
         [] => Ok(scenes::play(&kit, wanted)? & script::play(&kit, None)?),
         _ => scenes::play(&kit, wanted),

@@ -33,6 +33,19 @@ pub struct Parts {
     pub slots: PathBuf,
     /// What its console and its daemon say is appended to files here.
     pub said: PathBuf,
+    /// Set for a guest that runs Debian instead of busybox.
+    pub debian: Option<Debian>,
+}
+
+/// The root disk and the size of a Debian guest.
+#[derive(Clone, Debug)]
+pub struct Debian {
+    /// The root disk, which guests only read.
+    pub image: PathBuf,
+    /// The argument of QEMU's `-m`.
+    pub memory: &'static str,
+    /// The argument of QEMU's `-smp`.
+    pub cpus: &'static str,
 }
 
 /// Our ends of what a guest is connected to.
@@ -45,11 +58,13 @@ pub struct Ends {
     pub tell: UnixStream,
     /// What the writer tells.
     pub write: UnixStream,
+    /// Samples of the exclusive resources that the guest holds.
+    pub holds: UnixStream,
     /// Where its fence agent asks.
     pub power: UnixStream,
     /// The serial line.
     pub line: UnixStream,
-    /// Both cards, on one network.
+    /// Both network cards.
     pub cards: [UnixDatagram; 2],
 }
 
@@ -68,6 +83,7 @@ pub fn start(who: Who, parts: &Parts) -> io::Result<(Child, Ends)> {
     let (orders, orders_fd) = pair()?;
     let (tell, tell_fd) = pair()?;
     let (write, write_fd) = pair()?;
+    let (holds, holds_fd) = pair()?;
     let (power, power_fd) = pair()?;
     let (line, line_fd) = pair()?;
     let ((first, first_end), (second, second_end)) = (UnixDatagram::pair()?, UnixDatagram::pair()?);
@@ -81,22 +97,28 @@ pub fn start(who: Who, parts: &Parts) -> io::Result<(Child, Ends)> {
         let address = format!("52:54:00:00:0{card}:0{}", who + 1);
         command.args(["-device", &format!("virtio-net-pci,netdev=net{card},mac={address},romfile=")]);
     }
-    for (name, fd) in [("orders", orders_fd), ("tell", tell_fd), ("write", write_fd), ("power", power_fd)] {
+    let ports =
+        [("orders", orders_fd), ("tell", tell_fd), ("write", write_fd), ("holds", holds_fd), ("power", power_fd)];
+    for (name, fd) in ports {
         command.args(["-chardev", &format!("socket,id={name},fd={fd}")]);
         command.args(["-device", &format!("virtserialport,chardev={name},name={name}")]);
     }
     sys::tie(&mut command, theirs.iter().map(AsRawFd::as_raw_fd).collect());
     let child = spawn(command)?;
-    Ok((child, Ends { qmp, orders, tell, write, power, line, cards: [first, second] }))
+    Ok((child, Ends { qmp, orders, tell, write, holds, power, line, cards: [first, second] }))
 }
 
 fn command(who: Who, parts: &Parts) -> Command {
     let mut command = Command::new("qemu-system-x86_64");
     command.stdin(Stdio::null()).stdout(Stdio::null());
-    command.args(["-nodefaults", "-no-user-config", "-display", "none", "-smp", "1", "-m", MEMORY]);
+    let (cpus, memory, init) = match &parts.debian {
+        Some(debian) => (debian.cpus, debian.memory, "/etc/boot"),
+        None => ("1", MEMORY, "/init"),
+    };
+    command.args(["-nodefaults", "-no-user-config", "-display", "none", "-smp", cpus, "-m", memory]);
     command.args(accelerator());
     command.arg("-kernel").arg(&parts.kernel).arg("-initrd").arg(&parts.initrd);
-    command.args(["-append", &format!("{BOOT} {CHEAP}")]);
+    command.args(["-append", &format!("{BOOT} {CHEAP} rdinit={init}")]);
     command.args(["-action", "reboot=reset,shutdown=poweroff,panic=none,watchdog=reset", "-device", "i6300esb"]);
     command.args(["-object", "rng-builtin,id=chance", "-device", "virtio-rng-pci,rng=chance"]);
     let console = parts.said.join(format!("{}.console", NAMES[who]));
@@ -106,6 +128,10 @@ fn command(who: Who, parts: &Parts) -> Command {
     for (name, file) in [("shared", &parts.shared), ("own", &parts.own), ("slots", &parts.slots)] {
         let drive = format!("if=none,id={name},file={},format=raw,cache=unsafe,file.locking=off", file.display());
         command.args(["-drive", &drive, "-device", &format!("virtio-blk-pci,drive={name},share-rw=on")]);
+    }
+    if let Some(debian) = &parts.debian {
+        let drive = format!("if=none,id=debian,file={},format=raw,readonly=on", debian.image.display());
+        command.args(["-drive", &drive, "-device", "virtio-blk-pci,drive=debian"]);
     }
     command.args(["-device", "virtio-serial-pci,max_ports=8"]);
     let log = parts.said.join(format!("{}.hearthd", NAMES[who]));

@@ -28,6 +28,15 @@ const SHARED_MB: u64 = 48;
 const OWN_MB: u64 = 32;
 const SLOTS_MB: u64 = 1;
 
+/// What a power switch does when a fence agent asks it to reboot a guest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reboot {
+    /// The guest boots again at once.
+    Restarts,
+    /// The guest stays off until the scene powers it on.
+    StaysOff,
+}
+
 /// The stage.
 pub struct Stage {
     /// The guests, in the order of their names.
@@ -36,6 +45,8 @@ pub struct Stage {
     pub wires: Arc<Wires>,
     /// What was seen of the shared file system.
     pub judge: Judge,
+    /// The same for each guest alone, for scenes in which every guest writes a file of its own.
+    pub judge_of: Vec<Judge>,
     events: Receiver<Event>,
     seen: Vec<Event>,
     broken: Arc<AtomicBool>,
@@ -50,15 +61,11 @@ impl Stage {
     /// # Errors
     /// When something of it cannot be made.
     pub fn new(kit: &Kit, setup: &Setup) -> anyhow::Result<Self> {
-        let folder = tempfile::Builder::new().prefix("hearth-vm-").tempdir()?;
-        super::leaves(folder.path());
+        let folder = create_folder()?;
         let shared = disk(&folder, "shared", SHARED_MB)?;
         // Nothing is on it: the first guest prepares it.
         let slots = blank(&folder, "slots", SLOTS_MB)?;
-        let wires = Arc::new(Wires::default());
-        let (sender, events) = channel();
-        let (asks, asked) = channel();
-        let mut machines = Vec::new();
+        let mut guests = Vec::new();
         for (who, name) in NAMES.into_iter().enumerate().take(setup.guests()) {
             let initrd = folder.path().join(format!("{name}.initrd"));
             let mut file = File::create(&initrd)?;
@@ -66,14 +73,29 @@ impl Stage {
             let mut own: Archive = Archive::default();
             setup.write(who, &mut own);
             file.write_all(&own.finish())?;
-            let parts = Parts {
+            guests.push(Parts {
                 kernel: kit.kernel.clone(),
                 initrd,
                 shared: shared.clone(),
                 own: disk(&folder, name, OWN_MB)?,
                 slots: slots.clone(),
                 said: folder.path().to_owned(),
-            };
+                debian: None,
+            });
+        }
+        Self::start(folder, guests, Wires::default(), Reboot::Restarts)
+    }
+
+    /// Connects the guests, whose files are in `folder`, and powers them on.
+    ///
+    /// # Errors
+    /// When QEMU cannot be started.
+    pub fn start(folder: TempDir, guests: Vec<Parts>, wires: Wires, reboot: Reboot) -> anyhow::Result<Self> {
+        let wires = Arc::new(wires);
+        let (sender, events) = channel();
+        let (asks, asked) = channel();
+        let mut machines = Vec::new();
+        for (who, parts) in guests.into_iter().enumerate() {
             machines.push(Arc::new(Machine::new(who, parts, wires.clone(), sender.clone(), asks.clone())));
         }
         let broken = Arc::new(AtomicBool::new(false));
@@ -83,10 +105,11 @@ impl Stage {
             for ask in asked {
                 let other = switched.iter().enumerate().find(|(who, _)| *who != ask.who);
                 let Some(other) = other.and_then(|(_, machine)| machine.upgrade()) else { return };
-                power(&ask, &other, &state, &tell);
+                power(&ask, &other, reboot, &state, &tell);
             }
         });
         let stage = Self {
+            judge_of: machines.iter().map(|_| Judge::default()).collect(),
             machines,
             wires,
             judge: Judge::default(),
@@ -242,7 +265,7 @@ impl Stage {
     /// What was seen behind `since`, a line each, and the ends of what guests said.
     pub fn story(&self, since: Instant) -> String {
         let mut story = String::new();
-        for event in self.seen.iter().filter(|event| event.at >= since) {
+        for event in self.seen.iter().filter(|event| event.at >= since && !matches!(event.what, What::Holds(_))) {
             let at = event.at.duration_since(self.began).as_secs_f64();
             story += &format!("{at:9.3} s  {} {}\n", NAMES[event.who], event.what);
         }
@@ -260,6 +283,7 @@ impl Stage {
 
     fn take(&mut self, event: Event) {
         self.judge.take(&event);
+        self.judge_of[event.who].take(&event);
         // Lines are the judge's; a hundred a second of them would hide the rest.
         if !matches!(event.what, What::Wrote(_)) {
             self.seen.push(event);
@@ -277,7 +301,7 @@ impl Drop for Stage {
 }
 
 /// What the switch does with a guest, and what it answers.
-fn power(ask: &Ask, other: &Machine, broken: &AtomicBool, tell: &Sender<Event>) {
+fn power(ask: &Ask, other: &Machine, reboot: Reboot, broken: &AtomicBool, tell: &Sender<Event>) {
     let answer = match ask.action.as_str() {
         "monitor" | "list" => "ok",
         _ if broken.load(Ordering::SeqCst) => "that it is broken",
@@ -289,7 +313,7 @@ fn power(ask: &Ask, other: &Machine, broken: &AtomicBool, tell: &Sender<Event>) 
             if ask.action == "reboot" {
                 other.power_off();
             }
-            if other.power_on().is_ok() { "ok" } else { "that it cannot switch on" }
+            if reboot == Reboot::StaysOff || other.power_on().is_ok() { "ok" } else { "that it cannot switch on" }
         }
         "status" if other.has_power() => "ok",
         "status" => "off",
@@ -301,15 +325,22 @@ fn power(ask: &Ask, other: &Machine, broken: &AtomicBool, tell: &Sender<Event>) 
     let _ = writeln!(&ask.answer, "{} {answer}", ask.id);
 }
 
+/// Creates a temporary directory that is also removed when the harness is interrupted.
+pub fn create_folder() -> anyhow::Result<TempDir> {
+    let folder = tempfile::Builder::new().prefix("hearth-vm-").tempdir()?;
+    super::leaves(folder.path());
+    Ok(folder)
+}
+
 /// A disk of zeros.
-fn blank(folder: &TempDir, name: &str, mb: u64) -> anyhow::Result<PathBuf> {
+pub fn blank(folder: &TempDir, name: &str, mb: u64) -> anyhow::Result<PathBuf> {
     let path = folder.path().join(name);
     File::create(&path)?.set_len(mb << 20)?;
     Ok(path)
 }
 
 /// An empty ext4 file system in a sparse file.
-fn disk(folder: &TempDir, name: &str, mb: u64) -> anyhow::Result<PathBuf> {
+pub fn disk(folder: &TempDir, name: &str, mb: u64) -> anyhow::Result<PathBuf> {
     let path = blank(folder, name, mb)?;
     done(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&path))?;
     Ok(path)

@@ -20,12 +20,31 @@ const LOOK: Duration = Duration::from_millis(200);
 pub struct Wires {
     network_cut: AtomicBool,
     muted: [AtomicBool; NAMES.len()],
-    /// Two cards each, on one network.
+    /// Whether the first and the second cards are on separate networks.
+    two_networks: bool,
+    cut_cards: [[AtomicBool; 2]; NAMES.len()],
+    /// Two cards each.
     frames: [[Mutex<Option<Arc<UnixDatagram>>>; 2]; NAMES.len()],
     lines: [Mutex<Option<Arc<UnixStream>>>; 2],
 }
 
 impl Wires {
+    /// Returns wires with one network for the first cards and another for the second. By default all cards share one.
+    pub fn with_two_networks() -> Self {
+        Self { two_networks: true, ..Self::default() }
+    }
+
+    /// Drops all frames from and to one card while its carrier stays up, or stops doing so.
+    pub fn cut_card(&self, who: Who, card: usize, cut: bool) {
+        self.cut_cards[who][card].store(cut, Ordering::SeqCst);
+    }
+
+    /// Returns true if a frame from one card reaches another. Each is given as guest and card index.
+    fn connects(&self, from: (Who, usize), to: (Who, usize)) -> bool {
+        let is_cut = |(who, card): (Who, usize)| self.cut_cards[who][card].load(Ordering::SeqCst);
+        from.0 != to.0 && (!self.two_networks || from.1 == to.1) && !is_cut(from) && !is_cut(to)
+    }
+
     /// Cuts the network in both directions, carriers stay; or mends it.
     pub fn cut_network(&self, cut: bool) {
         self.network_cut.store(cut, Ordering::SeqCst);
@@ -47,11 +66,11 @@ impl Wires {
         line: UnixStream,
         gone: Arc<AtomicBool>,
     ) -> std::io::Result<()> {
-        for (card, place) in cards.into_iter().zip(&self.frames[who]) {
+        for (index, (card, place)) in cards.into_iter().zip(&self.frames[who]).enumerate() {
             card.set_read_timeout(Some(LOOK))?;
             let card = Arc::new(card);
             put(place, &card);
-            self.carry(who, card, gone.clone());
+            self.carry(who, index, card, gone.clone());
         }
         let line = Arc::new(line);
         if let Some(end) = self.lines.get(who) {
@@ -72,7 +91,7 @@ impl Wires {
     }
 
     /// Brings what a card sends to the cards of all others.
-    fn carry(self: &Arc<Self>, who: Who, card: Arc<UnixDatagram>, gone: Arc<AtomicBool>) {
+    fn carry(self: &Arc<Self>, who: Who, index: usize, card: Arc<UnixDatagram>, gone: Arc<AtomicBool>) {
         let wires = self.clone();
         std::thread::spawn(move || {
             let mut frame = [0; FRAME];
@@ -81,8 +100,9 @@ impl Wires {
                 if wires.network_cut.load(Ordering::SeqCst) || wires.muted[who].load(Ordering::SeqCst) {
                     continue;
                 }
-                let others = wires.frames.iter().enumerate().filter(|(other, _)| *other != who);
-                for other in others.flat_map(|(_, ends)| ends).filter_map(look) {
+                let cards = (0..NAMES.len()).flat_map(|guest| [(guest, 0), (guest, 1)]);
+                let reached = cards.filter(|to| wires.connects((who, index), *to));
+                for other in reached.filter_map(|(guest, card)| look(&wires.frames[guest][card])) {
                     // A guest that does not read loses it, as on any wire.
                     let _ = send(other.as_raw_fd(), &frame[..length], MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL);
                 }

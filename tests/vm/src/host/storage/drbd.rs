@@ -1,0 +1,97 @@
+//! DRBD managed by Hearth alone. After a move and a failover, the replication link is cut and the primary loses power:
+//! the outdated replica must not be promoted.
+
+use super::pair::{Pair, REJOIN_TIMEOUT, TIMEOUT, print_gap};
+use super::{Scene, config_file, writer_primitive};
+use crate::host::debian::GuestFile;
+use crate::host::event::NAMES;
+use anyhow::ensure;
+use std::time::{Duration, Instant};
+
+pub const SCENE: Scene = Scene { name: "drbd", shared_disk: false, at_boot: "", files, prepare, play };
+
+/// The network card that carries the replication.
+const REPLICATION_CARD: usize = 1;
+
+const RESOURCE: &str = "resource data {
+    disk { fencing resource-and-stonith; }
+    handlers {
+        fence-peer /run/hearth/sbin/drbd-fence-peer;
+        unfence-peer /run/hearth/sbin/drbd-unfence-peer;
+        after-resync-target /run/hearth/sbin/drbd-unfence-peer;
+    }
+    # Only for emulated CPUs, which respond late.
+    net { timeout 300; ping-int 60; ping-timeout 300; }
+    device /dev/drbd0;
+    disk /dev/vda;
+    meta-disk internal;
+    on a { address 10.77.1.1:7789; }
+    on b { address 10.77.1.2:7789; }
+}
+";
+
+fn files() -> Vec<GuestFile> {
+    let writer = writer_primitive("/srv/log");
+    let crm = format!(
+        r"primitive data ocf:linbit:drbd params drbd_resource=data unfence_if_all_uptodate=true \
+    op start timeout=600 op promote timeout=600 op demote timeout=600 op stop timeout=600 op notify timeout=600 \
+    op monitor interval=50 role=Master timeout=600 op monitor interval=60 role=Slave timeout=600
+ms copies data meta notify=true
+location no-old-copy copies rule role=Master -inf: drbd-old-data eq yes
+primitive disk Filesystem params device=/dev/drbd0 directory=/srv fstype=ext4
+primitive address IPaddr2 params ip=10.77.0.50 cidr_netmask=24 nic=eth0
+{writer} op start timeout=600 op stop timeout=600 op monitor timeout=600
+group all disk address service
+colocation all-with-primary inf: all copies:Master
+order promote-first Mandatory: copies:promote all:start
+"
+    );
+    vec![config_file("/etc/drbd.d/data.res", RESOURCE), config_file("/etc/ha.d/resources.crm", &crm)]
+}
+
+fn prepare(pair: &Pair) -> anyhow::Result<()> {
+    pair.run_on_both("drbdadm create-md --force data && drbdadm up data")?;
+    pair.run(0, "drbdadm wait-connect data && drbdadm new-current-uuid --clear-bitmap data/0")?;
+    pair.run(0, "drbdadm primary data && mkfs.ext4 -q /dev/drbd0 && drbdadm secondary data")?;
+    pair.run_on_both("drbdadm down data")
+}
+
+fn play(pair: &mut Pair) -> anyhow::Result<()> {
+    pair.move_and_fail_over(check_in_sync)?;
+    outdate_standby(pair)?;
+    pair.run_on_both("! dmesg | grep 'Split-Brain detected'")?;
+    pair.check_single_writer(&["primary", "mounted"])
+}
+
+/// Verifies that both replicas are up to date and that neither is marked as outdated.
+fn check_in_sync(pair: &Pair) -> anyhow::Result<()> {
+    let command = "grep ds:UpToDate/UpToDate /proc/drbd && ! hearth status --json | grep drbd-old-data";
+    pair.run(pair.owner, command).map(drop)
+}
+
+/// Cuts the replication link and then the power of the primary, so that the standby lacks the latest writes.
+fn outdate_standby(pair: &mut Pair) -> anyhow::Result<()> {
+    let (owner, standby) = (pair.owner, pair.standby());
+    let began = Instant::now();
+    pair.stage.wires.cut_card(standby, REPLICATION_CARD, true);
+    pair.wait_until("the standby is marked as outdated", TIMEOUT, |pair| {
+        pair.run(owner, "hearth status --json | grep -q drbd-old-data")
+    })?;
+    pair.wait_for_write(owner, Instant::now(), TIMEOUT)?;
+    print_gap("the replication link was cut", &pair.stage.judge, began);
+
+    let began = pair.cut_power_and_wait_for_fencing(owner)?;
+    pair.wait_until("the standby is banned from promotion", TIMEOUT, |pair| {
+        pair.run(standby, "hearth why copies:promoted | grep 'not to run it'")
+    })?;
+    // Collects the writes that were reported while the last command ran.
+    pair.stage.watch(Duration::from_millis(100))?;
+    ensure!(!pair.stage.judge.has_written(standby, began), "{} continued with outdated data", NAMES[standby]);
+    println!("{} lost power: {} did not continue with outdated data", NAMES[owner], NAMES[standby]);
+
+    pair.stage.wires.cut_card(standby, REPLICATION_CARD, false);
+    let began = Instant::now();
+    pair.stage.machines[owner].power_on()?;
+    pair.wait_for_write(owner, began, REJOIN_TIMEOUT)?;
+    pair.wait_until_healthy(REJOIN_TIMEOUT, check_in_sync)
+}
