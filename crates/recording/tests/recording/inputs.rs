@@ -158,7 +158,7 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
         },
         Input::ProcessEnded { resource: text.as_str().into() },
         Input::Watched { resource: text.as_str().into() },
-        Input::WireRound { resources: vec![text.into(); number as usize % 3] },
+        Input::WireRound { resources: vec![text.clone().into(); number as usize % 3] },
         Input::Rhythm { at: Timestamp(number) },
         Input::Planned { number },
         Input::Repeated { of: MessageNumber(number / 2), number: MessageNumber(number), sequence: number },
