@@ -95,3 +95,18 @@ fn the_output_of_show_loads_without_a_change() {
     let (code, output) = load(&shown.replace("node h1", "node h2"));
     assert!(code == Some(6) && output.contains("shown.crm:2:20: `token` of node h2 is masked"), "{code:?}: {output}");
 }
+
+/// Harm: after the move to crm syntax, an unmount kills the processes that the old file protected.
+#[test]
+fn the_translation_of_haresources_keeps_the_parameters_of_native_agents() {
+    let folder = folder_with("");
+    let ha_cf = std::fs::read_to_string(folder.path().join("ha.cf")).unwrap();
+    let node = ha_cf.split_whitespace().skip_while(|word| *word != "node").nth(1).unwrap();
+    let disk =
+        "ocf:heartbeat:Filesystem::device=/dev/vdb::directory=/data::force_unmount=no::run_fsck=no::fast_stop=no";
+    std::fs::write(folder.path().join("haresources"), format!("{node} 127.0.0.50/8/lo/127.0.0.255 {disk}\n")).unwrap();
+    let (code, said) = configure(folder.path(), Path::new("/nonexistent"), &["from-haresources"]);
+    for wanted in [r#"broadcast="127.0.0.255""#, r#"force_unmount="false" run_fsck="no" fast_stop="false""#] {
+        assert!(code == Some(0) && said.contains(wanted), "{code:?}: {said}");
+    }
+}

@@ -5,8 +5,8 @@ use crate::page::write_out;
 use crate::trouble::{Exit, Trouble};
 use hearth_config::{Level, parse};
 use hearth_runtime::files;
-use hearth_types::{AgentClass, AutoFailback, GroupSpec, ResourceKind, ResourceSpec, ScriptName};
-use std::collections::BTreeSet;
+use hearth_types::{AgentClass, AutoFailback, GroupSpec, MountPolicy, ResourceKind, ResourceSpec, ScriptName};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::Path;
 
@@ -23,7 +23,7 @@ pub(super) fn from_haresources(directory: &Path) -> Result<Exit, Trouble> {
     let mut names = BTreeSet::new();
     let mut text = String::from("# haresources in crm syntax: as resources.crm beside ha.cf, with haresources empty\n");
     for group in &config.resources.groups {
-        translate(group, &mut names, &mut text);
+        translate(group, &config.mounts, &mut names, &mut text);
     }
     if config.resources.auto_failback == AutoFailback::Off {
         text.push_str("rsc_defaults resource-stickiness=inf\n");
@@ -33,10 +33,15 @@ pub(super) fn from_haresources(directory: &Path) -> Result<Exit, Trouble> {
 }
 
 /// A group with its members, and a location for each node that it prefers.
-fn translate(group: &GroupSpec, names: &mut BTreeSet<String>, text: &mut String) {
+fn translate(
+    group: &GroupSpec,
+    mounts: &BTreeMap<String, MountPolicy>,
+    names: &mut BTreeSet<String>,
+    text: &mut String,
+) {
     let mut members = Vec::new();
     for spec in &group.resources {
-        let Some(agent) = agent(spec) else {
+        let Some(agent) = agent(spec, mounts) else {
             let _ = writeln!(
                 text,
                 "# {}: a script of resource.d has no agent in crm syntax; it stays in haresources",
@@ -69,7 +74,7 @@ fn translate(group: &GroupSpec, names: &mut BTreeSet<String>, text: &mut String)
 }
 
 /// Agent and parameters; none: only haresources can call it.
-fn agent(spec: &ResourceSpec) -> Option<String> {
+fn agent(spec: &ResourceSpec, mounts: &BTreeMap<String, MountPolicy>) -> Option<String> {
     let pair = |name: &str, value: &str| match value {
         "" => String::new(),
         value => format!(" {name}=\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\"")),
@@ -81,11 +86,20 @@ fn agent(spec: &ResourceSpec) -> Option<String> {
                 pair("cidr_netmask", &prefix),
                 pair("nic", address.interface.as_deref().unwrap_or("")),
                 pair("iflabel", address.label.as_deref().unwrap_or("")),
+                pair("broadcast", &address.broadcast.map(|ip| ip.to_string()).unwrap_or_default()),
             ];
             Some(format!("ocf:heartbeat:IPaddr2 params ip={}{}", address.ip, more.concat()))
         }
         ResourceKind::Filesystem { device, directory, fstype, options } => {
-            let more = [pair("directory", directory), pair("fstype", fstype), pair("options", options)];
+            let MountPolicy { force_unmount, run_fsck, fast_stop } = mounts.get(directory).copied().unwrap_or_default();
+            let more = [
+                pair("directory", directory),
+                pair("fstype", fstype),
+                pair("options", options),
+                pair("force_unmount", if force_unmount { "" } else { "false" }),
+                pair("run_fsck", if run_fsck { "" } else { "no" }),
+                pair("fast_stop", &fast_stop.map(|fast| fast.to_string()).unwrap_or_default()),
+            ];
             Some(format!("ocf:heartbeat:Filesystem params{}{}", pair("device", device), more.concat()))
         }
         ResourceKind::Script => match ScriptName::of(&spec.agent) {
