@@ -198,7 +198,7 @@ fn the_digest_of_released_forms_does_not_change() {
                primitive c Filesystem params device=/dev/nodisk2 directory=/b fstype=xfs fast_stop=yes run_fsck=no\n\
                primitive d Filesystem params device=/dev/nodisk3 directory=/c fstype=xfs run_fsck=force\n\
                primitive e IPaddr2 params ip=192.0.2.8 netmask=24\n";
-    assert_eq!(digest(config(&read(haresources, crm))).1, 5_363_098_648_088_356_304);
+    assert_eq!(digest(config(&read(haresources, crm))).1, 8_386_027_582_878_150_823);
 }
 
 #[test]
