@@ -1,8 +1,11 @@
 //! Queries without an answer. None of them may end in "stopped" or in "not installed", which counts as stopped after a probe.
 
+use crate::apart::apart;
 use crate::support::*;
 use crate::units::{unit, with_process, with_units};
+use hearth_agents::process::census;
 use hearth_types::{OpAction, OpOutcome, OpRequest};
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use std::fs;
 use std::time::Duration;
 
@@ -103,4 +106,24 @@ async fn a_masked_unit_with_processes_is_not_stopped() {
     let outcome = site.run(unit(OpAction::Probe, "systemd:db")).await;
     worker.kill().and_then(|()| worker.wait()).expect("its end");
     assert_may_be_active(&outcome, "masked");
+}
+
+/// Harm: hearthd runs out of file descriptors, sees no processes, and reports a running service as stopped.
+#[test]
+fn a_service_may_be_active_while_proc_cannot_be_read() {
+    apart(&[], || (), async {
+        let site = Site::new();
+        site.init("db", "case $1 in start) setsid sleep 600 >/dev/null 2>&1 & ;; status) echo running ;; esac");
+        assert_eq!(site.run(lsb(OpAction::Start, "db")).await, OpOutcome::Ok);
+        let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).expect("a limit");
+        setrlimit(Resource::RLIMIT_NOFILE, 0, hard).expect("a lower limit");
+        let processes = census::all();
+        let mut outcomes = Vec::new();
+        for (action, agent) in [(OpAction::Probe, "db"), (OpAction::Stop, "db"), (OpAction::Probe, "removed")] {
+            outcomes.push(site.run(lsb(action, agent)).await);
+        }
+        setrlimit(Resource::RLIMIT_NOFILE, soft, hard).expect("the former limit");
+        assert!(processes.is_err());
+        outcomes.iter().for_each(|outcome| assert_may_be_active(outcome, "no descriptors"));
+    });
 }
