@@ -32,6 +32,7 @@ mod monitor;
 mod moves;
 mod old;
 mod page;
+mod printable;
 mod remote;
 mod replay;
 mod report;

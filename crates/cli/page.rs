@@ -1,8 +1,8 @@
 //! Text on its way to a terminal or a file.
 
+pub(crate) use crate::printable::{clean, clean_lines};
 use crate::trouble::{Exit, Trouble};
 use jiff::tz::TimeZone;
-use std::borrow::Cow;
 use std::io::{ErrorKind, IsTerminal, Write};
 
 /// How to show things.
@@ -106,21 +106,6 @@ impl Page {
     pub(crate) fn text(&self) -> &str {
         &self.text
     }
-}
-
-/// Without control characters: agents' output and peers' words must not steer a terminal.
-pub(crate) fn clean(text: &str) -> Cow<'_, str> {
-    let harmless =
-        |c: char| c == '\t' || !(c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'));
-    if text.chars().all(harmless) {
-        return Cow::Borrowed(text);
-    }
-    Cow::Owned(text.chars().map(|c| if harmless(c) { c } else { ' ' }).collect())
-}
-
-/// The same for text of several lines, which stay lines.
-pub(crate) fn clean_lines(text: &str) -> String {
-    text.trim_end().lines().map(clean).collect::<Vec<_>>().join("\n")
 }
 
 /// Writes to stdout. Returns false once the reader has gone, which is no failure.

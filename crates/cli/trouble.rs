@@ -1,5 +1,6 @@
 //! How a command ends.
 
+use crate::printable::{clean, clean_lines};
 use std::fmt::Write as _;
 use std::io::Write as _;
 
@@ -55,9 +56,9 @@ impl Trouble {
 
     /// Says it on stderr, `prog: text` first. A stderr that cannot be written is nobody's to hear of.
     pub(crate) fn print(&self, prog: &str) {
-        let mut text = format!("{prog}: {}\n", crate::page::clean_lines(&self.text));
+        let mut text = format!("{prog}: {}\n", clean_lines(&self.text));
         for line in &self.help {
-            let _ = writeln!(text, "  {}", crate::page::clean(line));
+            let _ = writeln!(text, "  {}", clean(line));
         }
         let _ = std::io::stderr().write_all(text.as_bytes());
     }
