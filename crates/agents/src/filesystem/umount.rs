@@ -127,15 +127,18 @@ impl Clearing<'_> {
         let mut found = Found::default();
         loop {
             let Left::Busy(why) = self.unmount().await? else { return Ok(()) };
+            // Checked before the search, so that a KILL at the last moment is still followed by an unmount.
+            if Instant::now() + pause >= self.end {
+                return Err(self.failure(&why, &found));
+            }
             if Instant::now() >= search_at {
                 let target = self.target.clone();
                 found = blocking(move || holders::of(&target)).await?;
                 self.end_holders(&found).await?;
-                search_at = Instant::now() + search_again;
+                // KILL is sent by a search, and a short stop timeout leaves no time for a late one.
+                let kills = self.asked.values().map(|at| *at + self.patience).filter(|due| *due > search_at);
+                search_at = kills.fold(Instant::now() + search_again, Instant::min);
                 search_again = SEARCH_RARELY.min(search_again * 2);
-            }
-            if Instant::now() + pause >= self.end {
-                return Err(self.failure(&why, &found));
             }
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(Duration::from_millis(100));
