@@ -14,8 +14,9 @@ const WARM_UP: usize = 200;
 /// Descriptors, threads or tasks that running scripts and announcements may hold at one moment. A leak of one for each change of
 /// the files amounts to 80.
 const TRANSIENT: usize = 40;
-/// Allowed growth of memory. The event log grows until it has 4,096 events, and each reload adds at least one.
-const MAX_GROWTH_KB: usize = 1024;
+/// Allowed growth of memory. The event log takes about 1.9 MB of it: it grows until it has 4,096 events, and these reloads add
+/// 1,800. The rest detects a leak of 1.5 kB for each reload.
+const MAX_GROWTH_KB: usize = 3072;
 
 /// A service with one process, which ends with the daemon at the latest.
 const SERVICE: &str = r#"#!/bin/sh

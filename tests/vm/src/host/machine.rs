@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// How long QEMU itself may take to answer: it is nice to everybody, and the machine may be busy.
-const QMP_LIMIT: Duration = Duration::from_secs(10);
+const QMP_LIMIT: Duration = Duration::from_secs(60);
 
 /// Somebody asks for power.
 pub struct Ask {
