@@ -66,7 +66,8 @@ fn a_written_initdead_is_waited_for_whatever_answers() {
     let tiebreaker = || {
         let mut files = Files { haresources: ADDRESS_LINE.into(), ..Files::default() };
         files.ha_cf = files.ha_cf.replace("initdead 2s", "initdead 4s") + "ping 10.77.0.1\ntiebreaker ping\n";
-        let (bench, from) = (Bench::of(&TWO, files, UDP), now());
+        let (mut bench, from) = (Bench::of(&TWO, files, UDP), now());
+        bench.cluster.lab.power_off("a").unwrap();
         bench.cluster.start("b").unwrap();
         (bench, from)
     };
