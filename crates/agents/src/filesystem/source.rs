@@ -195,7 +195,7 @@ async fn blkid(args: &[&str]) -> Result<Option<String>, String> {
     match found.ending {
         Ending::Exited(0) => Ok(found.stdout.lines().next().map(str::to_owned)),
         Ending::Exited(2) => Ok(None),
-        Ending::TimedOut { .. } => Err(format!("blkid did not finish within {}", crate::runner::span(BLKID_WITHIN))),
+        Ending::TimedOut { .. } => Err(format!("blkid did not finish within {}", crate::operation::span(BLKID_WITHIN))),
         _ => Err(format!("blkid failed: {}", found.said)),
     }
 }
