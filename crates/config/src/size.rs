@@ -5,15 +5,18 @@ use alloc::format;
 use hearth_types::{GroupSpec, NodeName, ResourceSpec};
 use serde::Serialize;
 
-/// The message, less what the cluster state holds about 96 nodes.
-const CAPACITY: usize = (1 << 20) - 96 * 300;
+const MESSAGE_BYTES: usize = 1 << 20;
+
+/// The bytes that the cluster state holds for each node, and for the cluster as a whole.
+const NODE_BYTES: usize = 300;
+const HEADER_BYTES: usize = 4 << 10;
 
 /// The longest resources.crm, without fence devices, that `hearth configure` stores in the cluster state.
 const SOURCE_BYTES: usize = 256 << 10;
 
 /// Returns the length of a value in the encoding of the cluster state, in which one character may take six bytes.
 fn encoded(value: &(impl Serialize + ?Sized)) -> usize {
-    serde_json::to_vec(value).map_or(CAPACITY, |bytes| bytes.len())
+    serde_json::to_vec(value).map_or(MESSAGE_BYTES, |bytes| bytes.len())
 }
 
 /// Returns the bytes that a group takes: its definition, and for each resource an allowance for its assignment with the
@@ -35,7 +38,8 @@ pub(crate) fn check(groups: &[GroupSpec], crm: Option<&str>, nodes: &[NodeName],
     }
     let node = nodes.iter().map(|name| name.as_str().len()).max().unwrap_or(0);
     let total = groups.iter().map(|group| group_bytes(group, node)).sum::<usize>() + source.as_ref().map_or(0, encoded);
-    if total <= CAPACITY {
+    let capacity = MESSAGE_BYTES.saturating_sub(HEADER_BYTES + nodes.len() * NODE_BYTES);
+    if total <= capacity {
         return;
     }
     let resources = || groups.iter().flat_map(|group| &group.resources);
@@ -43,7 +47,7 @@ pub(crate) fn check(groups: &[GroupSpec], crm: Option<&str>, nodes: &[NodeName],
         "the configuration is too large: its {} resources and clone instances need {} KiB of cluster state, and the limit is {} KiB",
         resources().count(),
         total.div_ceil(1024),
-        CAPACITY / 1024
+        capacity / 1024
     );
     let parameters: usize = resources().map(|spec| encoded(&spec.args)).sum();
     let help = match parameters > total / 4 {

@@ -122,7 +122,16 @@ fn more_resources_than_the_record_holds_are_refused() {
     assert_eq!(codes(&read(&file(1700), None), Level::Error), ["too-many-resources"]);
 }
 
-/// Harm: the same, when few resources have long parameters or the stored text of the file is long.
+/// Harm: a pair of this size runs, and its daemons refuse to start after an upgrade.
+#[test]
+fn a_pair_can_have_1300_addresses() {
+    let address = |at: usize| format!("10.77.{}.{}/16/eth0", 1 + at / 250, 1 + at % 250);
+    let haresources: String = (0..1300).map(|at| format!("alpha {}\n", address(at))).collect();
+    let parsed = read("", Some(&haresources));
+    assert!(codes(&parsed, Level::Error).is_empty(), "{:?}", parsed.complaints.first());
+}
+
+/// Harm: long parameters or a long resources.crm make the cluster state larger than a message.
 #[test]
 fn parameters_clone_instances_and_source_text_count_towards_the_limit() {
     let is_refused = |text: &str| codes(&read(text, None), Level::Error) == ["too-many-resources"];

@@ -113,7 +113,7 @@ impl AddressAgent {
         }
     }
 
-    /// Adds the route that the kernel was told not to add, unless the route of an own address covers the network.
+    /// Adds the prefix route that the kernel omitted, unless the route of a local address covers the network.
     fn reach_neighbours(&self, ip: IpAddr, held: &HeldAddress) -> Result<(), String> {
         let source = held.overlapping.filter(|(_, prefix)| *prefix > held.prefix).map(|(own, _)| own);
         if ip.is_ipv4() && source.is_none() {

@@ -33,7 +33,7 @@ pub(crate) struct HeldAddress {
     /// The node's own IPv4 address and prefix length on the same interface, if its network overlaps this one without being
     /// equal. The address is then added without the kernel's route, which would make it the source for that network.
     pub overlapping: Option<(IpAddr, u8)>,
-    /// It takes precedence over an own address, and the next renewal will add it again.
+    /// It takes precedence over one of the node's own addresses, and the next renewal will add it again.
     pub misplaced: bool,
     /// Clients reach it by a route that a routing daemon announces for as long as the address exists.
     pub is_routed: bool,

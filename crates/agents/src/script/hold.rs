@@ -79,7 +79,7 @@ pub(super) async fn hold(control: &Control, unit: &Unit) {
 /// Keeps systemd from unmounting a file system of the cluster at shutdown, while the services that use it are still running.
 pub(crate) async fn hold_mount(scripts: &Scripts, directory: &Path, cancel: &Cancel) {
     let Some(control) = Control::of(scripts, Duration::ZERO, cancel) else { return };
-    // The guard cannot wait for a daemon that was started in another way.
+    // The guard cannot wait for a daemon that systemd did not start.
     if fs::read_to_string("/proc/self/cgroup").is_ok_and(|groups| groups.contains(DAEMON)) {
         hold_names(&control, &[&mount_unit(directory)]).await;
     }

@@ -44,7 +44,7 @@ const NOT_INSTALLED: i32 = 5;
 /// How often a status is repeated because systemd changed the unit while the script was running.
 const STATUS_ATTEMPTS: u32 = 3;
 
-/// What runs a resource on this node.
+/// The program or unit that runs a resource on this node.
 enum Agent {
     Script(Found),
     Unit(Service),

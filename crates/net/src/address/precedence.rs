@@ -60,7 +60,7 @@ impl AddressAgent {
     }
 }
 
-/// Returns the address and prefix length of an own network that overlaps the network of `address` without being equal to it.
+/// Returns the address and prefix length of a local network that overlaps the network of `address` without being equal to it.
 fn overlapping<'a>(own: impl Iterator<Item = &'a Address> + Clone, address: &Address) -> Option<(IpAddr, u8)> {
     if address.prefix == 32 || own.clone().any(|own| shares_network(own, address)) {
         return None;

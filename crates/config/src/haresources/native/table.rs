@@ -5,7 +5,7 @@
 
 use Handling::{Identity, Ignored, Policy, RealAgent, Switch};
 
-/// What Hearth does with a parameter.
+/// The way in which Hearth handles a parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Handling {
     /// The native agent obeys it, and a change restarts the resource.
@@ -32,7 +32,7 @@ impl Handling {
 pub struct Parameter {
     /// Its name, which is case-sensitive.
     pub name: &'static str,
-    /// What Hearth does with it.
+    /// The handling of the parameter.
     pub handling: Handling,
     /// Details for the manual. For an ignored parameter, also the text of the warning.
     pub detail: &'static str,
