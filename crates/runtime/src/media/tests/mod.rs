@@ -36,7 +36,9 @@ fn opened(lines: &[Medium]) -> Media {
 /// Sends; it must not fail.
 fn send(media: &mut Media, link: u8, packet: &[u8]) {
     let mut changes = Vec::new();
-    media.send(clock::now(), LinkId(link), packet, None, &mut changes);
+    // The source address is selected by the routes of the sending thread.
+    let namespace = media.sockets().find_map(|(_, socket)| space::namespace_of(socket));
+    space::within(namespace, || media.send(clock::now(), LinkId(link), packet, None, &mut changes));
     assert_eq!(changes, []);
 }
 

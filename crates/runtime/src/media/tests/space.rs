@@ -1,7 +1,9 @@
 //! Two machines on two wires: the test's thread is the one, [`Peer`] the other.
 
 use super::DEADLINE;
-use nix::sched::{CloneFlags, unshare};
+use nix::sched::{CloneFlags, setns, unshare};
+use std::fs::File;
+use std::os::fd::BorrowedFd;
 use std::process::Command;
 use std::sync::mpsc;
 use std::thread::JoinHandle;
@@ -13,6 +15,26 @@ fn enter() {
         "this test needs to make network namespaces: run it as root, or in a user namespace (unshare --user --map-root-user)",
     );
     run("ip link set lo up");
+}
+
+/// Returns the network namespace of a UDP socket, if a thread of this process is in it.
+pub fn namespace_of(socket: BorrowedFd<'_>) -> Option<File> {
+    let inode = nix::sys::stat::fstat(socket).unwrap().st_ino.to_string();
+    let has_socket = |table: String| table.lines().any(|line| line.split_whitespace().nth(9) == Some(&inode));
+    let mut threads = std::fs::read_dir("/proc/self/task").unwrap().flatten().map(|entry| entry.path());
+    threads.find_map(|thread| {
+        let lists = |name: &str| std::fs::read_to_string(thread.join(name)).is_ok_and(has_socket);
+        (lists("net/udp") || lists("net/udp6")).then(|| File::open(thread.join("ns/net")).ok())?
+    })
+}
+
+/// Runs `job` in `namespace`, or in this thread's own if there is none.
+pub fn within(namespace: Option<File>, job: impl FnOnce()) {
+    let Some(namespace) = namespace else { return job() };
+    let own = File::open("/proc/thread-self/ns/net").unwrap();
+    setns(namespace, CloneFlags::CLONE_NEWNET).unwrap();
+    job();
+    setns(own, CloneFlags::CLONE_NEWNET).unwrap();
 }
 
 /// Runs a command in this thread's namespace; it must succeed.
