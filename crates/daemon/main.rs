@@ -55,7 +55,8 @@ fn daemon(options: Options) -> ExitCode {
     let read = if options.check { configuration(&folders, node).map(Some) } else { wait_for_names(&folders, node) };
     let config = match read {
         Ok(None) => {
-            return supervise::end(began, options.supervised, Ok("stopped while waiting for host names".into())).into();
+            return supervise::end(began, options.supervised, Ok("a signal ended the wait for host names".into()))
+                .into();
         }
         Ok(Some((config, notes))) => {
             eprint!("{notes}");

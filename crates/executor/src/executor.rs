@@ -210,6 +210,11 @@ impl Executor {
         &self.foreign
     }
 
+    /// Returns the last value of [`ExecutorInput::AddressHome`] for an address, or `None` if the address is unknown.
+    pub fn has_interface(&self, address: &ResourceId) -> Option<bool> {
+        self.resources.get(address).map(|it| it.home)
+    }
+
     /// A resource on this node.
     pub fn local_state(&self, resource: &ResourceId) -> LocalState {
         self.resources.get(resource).map_or(LocalState::Unknown, Local::shown)

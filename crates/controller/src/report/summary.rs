@@ -92,7 +92,8 @@ impl EpochState {
         let dead = |group: &&&GroupView| matches!(group.state.as_str(), "failed" | "blocked" | "stopped");
         let Some(worst) = down.iter().find(dead) else {
             let text = format!("{} is {}; {} of {count} groups run.", first.id, first.state, count - down.len());
-            return Some(Headline::new("degraded", text));
+            let sentences: Vec<_> = [text].into_iter().chain(cluster.foreign_address_notes().pop()).collect();
+            return Some(Headline::new("degraded", sentences.join(" ")));
         };
         // Name the group that the others wait for: only its reason says what to do.
         let awaited = |waits: &&&GroupView| {

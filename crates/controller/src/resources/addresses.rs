@@ -59,8 +59,11 @@ impl Resources {
         for resource in cluster.connectivity.addresses_without_interface() {
             let predecessors = self.predecessors(cluster, &resource);
             let is_last = predecessors.is_some() && is_last_resort(cluster, &resource);
-            if cluster.connectivity.review_awaited(now, &resource, predecessors, is_last) {
-                let present = cluster.connectivity.home(&resource).is_some();
+            let connectivity = &mut cluster.connectivity;
+            connectivity.review_awaited(now, &resource, predecessors, is_last);
+            let present = connectivity.home(&resource).is_some() && !connectivity.awaited.is_expected(&resource);
+            // The executor assumes an interface for each address that enters the cluster state.
+            if self.executor.has_interface(&resource).is_some_and(|known| known != present) {
                 inputs.push(ExecutorInput::AddressHome { resource, present });
             }
         }

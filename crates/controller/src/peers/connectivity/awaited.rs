@@ -65,27 +65,26 @@ impl Connectivity {
         missing.chain(self.awaited.states.keys()).cloned().collect()
     }
 
-    /// Advances the state of one address. Returns true if the wait for its interface has begun or ended.
+    /// Advances the state of one address.
     pub(crate) fn review_awaited(
         &mut self,
         now: Timestamp,
         address: &ResourceId,
         predecessors: Option<Predecessors>,
         is_last_resort: bool,
-    ) -> bool {
+    ) {
         let exists = self.home(address).is_some();
         let is_up = self.port(self.home(address)).is_some_and(|port| port.carrier != Carrier::Down);
         let AwaitedInterfaces { states, created } = &mut self.awaited;
-        let known = states.remove(address);
-        let state = known.unwrap_or(State::Expected { deadline: None });
+        let state = states.remove(address).unwrap_or(State::Expected { deadline: None });
         let next = match (state, predecessors) {
-            (_, None) => return exists,
-            (State::Missing, _) | (_, Some(Predecessors::Stopped)) if exists => return true,
+            (_, None) => return,
+            (State::Missing, _) | (_, Some(Predecessors::Stopped)) if exists => return,
             (State::Expected { .. }, _) if is_up => {
                 created.insert(address.clone());
                 // An interface that is created with every start has not been flapping.
                 self.stayed.insert(address.clone());
-                return true;
+                return;
             }
             (State::Expected { deadline: Some(deadline) }, Some(Predecessors::Started)) if now >= deadline => {
                 created.remove(address);
@@ -101,6 +100,5 @@ impl Connectivity {
             (State::Missing, _) => State::Missing,
         };
         states.insert(address.clone(), next);
-        known.is_none()
     }
 }

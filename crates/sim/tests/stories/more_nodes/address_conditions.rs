@@ -86,7 +86,10 @@ fn a_group_may_create_the_interface_of_its_address() {
     cluster.run(ms(15_000));
     cluster.healthy();
     set_interface(&mut cluster, A, false);
-    cluster.run_to(ms(1000), "the group leaves a lost interface", |cluster| cluster.runs(B, "vlan"));
+    cluster.run_to(ms(1000), "the group stops for a lost interface", |cluster| !cluster.runs(A, "vlan"));
+    cluster.run_to(ms(1000), "the script creates it again", |cluster| cluster.runs(A, "vlan"));
+    set_interface(&mut cluster, A, true);
+    cluster.run_to(ms(500), "the address starts again", |cluster| cluster.runs(A, IP));
 }
 
 /// Harm: the group waits for ever on a node that lacks the interface, or moves back and forth between two such nodes.
