@@ -320,7 +320,9 @@ impl Executor {
 
     /// Removes a resource and ends its recurring monitor, which the driver would otherwise run until the daemon stops.
     pub(crate) fn remove(&mut self, id: &ResourceId) {
-        self.obsolete_monitors.extend(self.resources.remove(id).and_then(|it| it.watched));
+        let monitor = self.resources.remove(id).and_then(|it| it.watched);
+        // A new cluster's first state lists no resources. They return with the next one, and their probes replace the monitors.
+        self.obsolete_monitors.extend(monitor.filter(|_| self.probes_done.is_some()));
         self.gone.push(id.clone());
     }
 
