@@ -7,9 +7,9 @@ use serde::Serialize;
 
 const MESSAGE_BYTES: usize = 1 << 20;
 
-/// The bytes that the cluster state holds for each node, and for the cluster as a whole.
+/// The bytes that the cluster state holds for each node, and a reserve for the rest and for errors of the estimate.
 const NODE_BYTES: usize = 300;
-const HEADER_BYTES: usize = 4 << 10;
+const HEADER_BYTES: usize = 12 << 10;
 
 /// The longest resources.crm, without fence devices, that `hearth configure` stores in the cluster state.
 const SOURCE_BYTES: usize = 256 << 10;

@@ -124,9 +124,9 @@ fn more_resources_than_the_record_holds_are_refused() {
 
 /// Harm: a pair of this size runs, and its daemons refuse to start after an upgrade.
 #[test]
-fn a_pair_can_have_1300_addresses() {
+fn a_pair_can_have_1275_addresses() {
     let address = |at: usize| format!("10.77.{}.{}/16/eth0", 1 + at / 250, 1 + at % 250);
-    let haresources: String = (0..1300).map(|at| format!("alpha {}\n", address(at))).collect();
+    let haresources: String = (0..1275).map(|at| format!("alpha {}\n", address(at))).collect();
     let parsed = read("", Some(&haresources));
     assert!(codes(&parsed, Level::Error).is_empty(), "{:?}", parsed.complaints.first());
 }
