@@ -378,6 +378,8 @@ fn group_held_up_by_a_mail_that_cannot_be_unsent() {
     world.configure_as(groups);
     world.run();
     world.assign("10.0.0.1");
+    // An address that a change adds is probed on the network before its first start.
+    world.wire("10.0.0.1", None);
     world.run();
     world.unassign("10.0.0.1");
     world.fail("stop mail");

@@ -41,8 +41,10 @@ const ELSEWHERE: [(&str, &str, &str); 2] =
     [("alone", "peer_addresses", "cluster"), ("keeping", "announce_burst", "fx")];
 
 /// What 0.1.0 did not have.
-const NEW: [&str; 7] = [
+const NEW: [&str; 9] = [
+    "cluster boot_wall_ms",
     "cluster counted_before",
+    "cluster failed_at",
     "cluster heard_from",
     "dc placements",
     "resources attributes",
