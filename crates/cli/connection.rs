@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-/// Where the daemon listens unless told otherwise.
+/// The default path of the control socket.
 pub(crate) const DEFAULT_SOCKET: &str = "/run/hearth/control";
 /// The daemon answers at all times; one that does not within this span is stuck.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);

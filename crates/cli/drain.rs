@@ -31,7 +31,7 @@ pub(crate) fn weigh(run: &Path, server: &str, weight: Option<u16>) -> Result<Exi
     if done.is_empty() {
         let why =
             if refused.is_empty() { "no virtual servers are kept on this machine".into() } else { refused.join("\n") };
-        return Err(Trouble::new(Exit::False, why).help("`hearth lvs` shows them; name a server as it stands there"));
+        return Err(Trouble::new(Exit::False, why).help("`hearth lvs` lists the servers; use a name from that list"));
     }
     let text = format!("{}\nOrders count on this machine: give the same one on the other director.", done.join("\n"));
     write_out(&(clean_lines(&text) + "\n"))?;

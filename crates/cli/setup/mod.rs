@@ -95,7 +95,7 @@ fn start(machines: &[Machine], services: &[String]) -> Result<(), Trouble> {
     for machine in std::iter::once(machine).chain(failed.map(|(machine, _)| machine)) {
         let command = if machine.has_systemd { "systemctl enable --now hearthd" } else { "hearthd --supervise" };
         let host = quoted(machine.host.name().as_ref());
-        let text = format!("its files are written: once that is mended, ssh {} {command}", host.display());
+        let text = format!("its files are written; after the fix, run: ssh {} {command}", host.display());
         trouble.help.push(text);
     }
     Err(trouble)

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
-/// What a director needs, with the reason for whoever reads it.
+/// The kernel settings that a director needs, each with its value and reason.
 pub const NEEDED: &[(&str, &str, &str)] = &[
     ("net/ipv4/vs/expire_nodest_conn", "1", "connections to a server that is gone end at once"),
     ("net/ipv4/vs/expire_quiescent_template", "1", "persistent clients leave a server that is out"),

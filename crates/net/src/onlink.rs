@@ -10,7 +10,7 @@ use crate::rules::octets;
 use std::io;
 use std::net::IpAddr;
 
-/// Who made a route or an address, as the kernel lists it (`proto`): a number that nobody else uses.
+/// The `proto` number that marks Hearth's routes and addresses.
 pub(super) const MADE_BY_US: u8 = 104;
 /// Behind all that others make: the kernel's own have 256, static ones 1024.
 const METRIC: u32 = 4096;
@@ -20,7 +20,7 @@ pub(super) fn add(netlink: &Netlink, address: &Address, source: Option<IpAddr>) 
     request(netlink, libc::RTM_NEWROUTE, CREATE | REPLACE, address, source)
 }
 
-/// Takes it away; one that is not there is no error.
+/// Removes the route. Succeeds if the route does not exist.
 pub(super) fn remove(netlink: &Netlink, address: &Address) -> io::Result<()> {
     match request(netlink, libc::RTM_DELROUTE, 0, address, None) {
         Err(error) if matches!(error.raw_os_error(), Some(libc::ESRCH | libc::ENOENT | libc::ENODEV)) => Ok(()),

@@ -9,14 +9,14 @@ use hearth_wire::{KeyRing, Method};
 use std::io;
 use std::path::PathBuf;
 
-/// Where everything lies.
+/// The daemon's directories.
 #[derive(Clone, Debug)]
 pub struct Folders {
     /// ha.cf, haresources, authkeys: `/etc/ha.d`.
     pub config: PathBuf,
-    /// What outlives the machine's power: `/var/lib/hearth`.
+    /// The directory for data that survives a reboot: `/var/lib/hearth`.
     pub state: PathBuf,
-    /// What outlives the daemon: `/run/hearth`.
+    /// The directory for data that survives a daemon restart: `/run/hearth`.
     pub run: PathBuf,
 }
 
@@ -43,7 +43,7 @@ pub enum DaemonError {
     /// The machine refuses something that nothing goes without.
     #[error("{what}: {error}")]
     Machine {
-        /// What.
+        /// A description for the error message.
         what: String,
         /// Why.
         error: io::Error,
@@ -69,7 +69,7 @@ pub(crate) fn sources(folders: &Folders, node: Option<&str>) -> Result<Sources, 
     Ok(sources)
 }
 
-/// What they say, with warnings and notes.
+/// Parses the files. Returns the configuration, and its warnings and notes as text.
 pub(crate) fn parsed(sources: &Sources, folders: &Folders) -> Result<(Config, String), DaemonError> {
     evaluated(sources, hearth_config::parse(sources, &System::new(&folders.config)))
 }

@@ -5,7 +5,7 @@ use nix::unistd::Pid;
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 
-/// What the heartbeat and storage threads need; the system's default would be 8 MiB each.
+/// The stack size of the heartbeat and storage threads; the system's default would be 8 MiB each.
 pub(crate) const STACK: usize = 512 << 10;
 
 /// The calling thread.

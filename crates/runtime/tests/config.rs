@@ -304,7 +304,7 @@ fn bad_cases_are_refused_in_these_words() {
         assert!(parsed.config.is_none(), "{} is accepted:\n{text}", case.path.display());
         for complaint in parsed.complaints.iter().filter(|complaint| complaint.level == Level::Error) {
             if complaint.help.is_none() {
-                wrong.push(format!("{}: `{}` names no way out", case.path.display(), complaint.code));
+                wrong.push(format!("{}: `{}` names no remedy", case.path.display(), complaint.code));
             }
         }
         compare(&case, &text, &mut wrong);
