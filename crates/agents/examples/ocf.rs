@@ -82,6 +82,7 @@ fn main() -> ExitCode {
         timeout,
         lifetime: None,
         not_after: None,
+        options: Default::default(),
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let result = runtime.block_on(Agents::new(scripts, Arc::new(NoAddresses)).run(request, Cancel::never()));

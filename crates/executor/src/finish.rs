@@ -34,7 +34,7 @@ impl Executor {
                 self.monitored(now, &id, &op, result.outcome, out);
                 self.demote_failed(&id);
             }
-            OpAction::Notify => {}
+            OpAction::Notify | OpAction::Reload => {}
             OpAction::MigrateTo | OpAction::MigrateFrom => self.migrated(now, &id, &op, &result, out),
         }
         if let Some(it) = self.resources.get_mut(&id) {

@@ -167,7 +167,7 @@ impl Executor {
             OpAction::Probe => looks && survey.intent(id) == Intent::Run,
             OpAction::MigrateTo => survey.intent(id) != Intent::Rest,
             OpAction::MigrateFrom => survey.intent(id) != Intent::Run,
-            OpAction::Stop | OpAction::Notify => false,
+            OpAction::Stop | OpAction::Notify | OpAction::Reload => false,
         };
         if unwanted && !op.cancelled {
             op.cancelled = true;
@@ -374,7 +374,7 @@ impl Executor {
         let starts = action == OpAction::Start;
         let not_after = self.rights.not_after.filter(|_| action.begins_something());
         let timeout = match action {
-            OpAction::Start => spec.timeouts.start,
+            OpAction::Start | OpAction::Reload => spec.timeouts.start,
             OpAction::Stop => spec.timeouts.stop,
             OpAction::Probe | OpAction::Monitor | OpAction::Notify => spec.timeouts.monitor,
             OpAction::MigrateTo | OpAction::MigrateFrom => spec.timeouts.migrate.unwrap_or(spec.timeouts.start),
@@ -395,6 +395,7 @@ impl Executor {
                 timeout,
                 lifetime,
                 not_after,
+                options: Default::default(),
             }));
         }
     }

@@ -184,6 +184,12 @@ pub struct Operation {
     pub role: Option<Role>,
     /// What its failure means.
     pub on_fail: Option<OnFail>,
+    /// `enabled`; false turns a recurring monitor off.
+    pub enabled: Option<bool>,
+    /// `start-delay`: the wait before a recurring monitor first runs.
+    pub start_delay: Option<Duration>,
+    /// Parameters that the agent receives for this operation only, such as `OCF_CHECK_LEVEL`.
+    pub params: Pairs,
 }
 
 /// What a failed operation means.
@@ -265,6 +271,8 @@ pub struct Meta {
     pub notify: Option<bool>,
     /// `globally-unique`.
     pub unique: Option<bool>,
+    /// Attributes that only the agent interprets; it receives them as `OCF_RESKEY_CRM_meta_NAME`.
+    pub custom: Pairs,
 }
 
 impl Meta {
@@ -287,6 +295,10 @@ impl Meta {
             ordered: self.ordered.or(below.ordered),
             notify: self.notify.or(below.notify),
             unique: self.unique.or(below.unique),
+            custom: {
+                let is_overridden = |name: &String| self.custom.iter().any(|(own, _)| own == name);
+                below.custom.iter().filter(|(name, _)| !is_overridden(name)).chain(&self.custom).cloned().collect()
+            },
         }
     }
 }

@@ -31,7 +31,7 @@ pub use epoch::{Admission, AssignmentId, EpochName, Incarnation, Index, MessageN
 pub use failing::{Failing, FailurePolicy, OnFail};
 pub use fence::{FenceId, FenceTask};
 pub use node::{LinkId, NodeIdentity, NodeName};
-pub use op::{OpAction, OpId, OpOutcome, OpRequest, OpResult};
+pub use op::{OpAction, OpId, OpOptions, OpOutcome, OpRequest, OpResult};
 pub use resource::mount::MountPolicy;
 pub use resource::{
     AgentClass, AutoFailback, GroupId, GroupSpec, OnStopFail, OpTimeouts, ResourceId, ResourceKind, ResourceModel,

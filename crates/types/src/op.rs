@@ -3,6 +3,7 @@
 use crate::{ResourceKind, ResourceSpec, Timestamp};
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
@@ -31,6 +32,9 @@ pub enum OpAction {
     /// Take in what another node has sent.
     #[serde(rename = "migrate_from")]
     MigrateFrom,
+    /// Apply the changed parameters named in [`OpOptions::changed`] without a restart. Any outcome other than success leads to a
+    /// restart; exit code 3 means that the agent cannot reload them and was not called.
+    Reload,
 }
 
 impl fmt::Display for OpAction {
@@ -43,6 +47,7 @@ impl fmt::Display for OpAction {
             OpAction::Notify => "notify",
             OpAction::MigrateTo => "migrate_to",
             OpAction::MigrateFrom => "migrate_from",
+            OpAction::Reload => "reload",
         })
     }
 }
@@ -85,6 +90,28 @@ pub struct OpRequest {
     pub lifetime: Option<Duration>,
     /// Until when the right to start holds: an agent that would act later must not (R-LEASE-5). None: no bound.
     pub not_after: Option<Timestamp>,
+    /// Settings from the local configuration that are not part of the resource's definition.
+    #[serde(default, skip_serializing_if = "OpOptions::is_empty")]
+    pub options: OpOptions,
+}
+
+/// Settings of one operation that come from the local resource graph.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OpOptions {
+    /// Environment variables for an OCF agent, by full name. They override those derived from the resource.
+    pub variables: Vec<(String, String)>,
+    /// For [`OpAction::Reload`]: the names of the parameters that were changed, added or removed.
+    pub changed: Vec<String>,
+    /// The executor schedules every monitor of this resource, so the driver must not repeat one by itself.
+    pub explicit_monitors: bool,
+}
+
+impl OpOptions {
+    /// Returns true if nothing is set.
+    pub fn is_empty(&self) -> bool {
+        *self == OpOptions::default()
+    }
 }
 
 /// How an operation ended.

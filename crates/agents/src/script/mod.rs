@@ -149,6 +149,7 @@ async fn dispatch(
         OpAction::Notify => Ok(call.notify(cancel).await),
         OpAction::MigrateTo => Ok(call.ask("migrate_to", cancel).await),
         OpAction::MigrateFrom => Ok(call.ask("migrate_from", cancel).await),
+        OpAction::Reload => Ok(OpOutcome::Failed { code: Some(3), message: "the agent cannot reload".to_owned() }),
     }
 }
 

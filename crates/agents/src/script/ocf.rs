@@ -89,6 +89,7 @@ pub(super) fn told(call: &Call<'_>, action: &str, timeout: Duration) -> Vec<(OsS
         }
         all.insert(format!("OCF_RESKEY_{name}"), value.to_owned());
     }
+    all.extend(call.request.options.variables.iter().cloned());
     if looks {
         all.entry(LEVEL.into()).or_insert_with(|| "0".into());
     }
@@ -121,6 +122,7 @@ pub(super) async fn patient(scripts: &Scripts, request: &OpRequest, found: &Foun
         OpAction::Notify => (usual.monitor, "notify"),
         OpAction::MigrateTo => (usual.start, "migrate_to"),
         OpAction::MigrateFrom => (usual.start, "migrate_from"),
+        OpAction::Reload => (usual.start, "reload-agent"),
     };
     if found.manner != Manner::Ocf || request.timeout != usual {
         return None;

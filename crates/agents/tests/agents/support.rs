@@ -169,7 +169,7 @@ pub fn resource(class: AgentClass, agent: &str, args: &[&str], kind: ResourceKin
 pub fn order(action: OpAction, resource: ResourceSpec) -> OpRequest {
     let timeout = Duration::from_secs(20);
     let resource = Arc::new(resource);
-    OpRequest { id: OpId(1), action, resource, timeout, lifetime: None, not_after: None }
+    OpRequest { id: OpId(1), action, resource, timeout, lifetime: None, not_after: None, options: Default::default() }
 }
 
 /// An order to a heartbeat-class script.

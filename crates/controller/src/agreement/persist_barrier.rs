@@ -250,6 +250,7 @@ mod tests {
             timeout: Duration::from_secs(1),
             lifetime: None,
             not_after: None,
+            options: Default::default(),
         })
     }
 

@@ -355,6 +355,7 @@ impl Resources {
             resource: Arc::new(resource),
             lifetime: None,
             not_after: None,
+            options: Default::default(),
         }));
         self.notices.here.push((op, from.clone(), notice));
     }

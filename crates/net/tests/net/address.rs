@@ -39,7 +39,15 @@ pub fn request(
         wire_check: true,
     };
     let timeout = Duration::from_secs(1);
-    OpRequest { id: OpId(1), action, resource: Arc::new(resource), timeout, lifetime, not_after }
+    OpRequest {
+        id: OpId(1),
+        action,
+        resource: Arc::new(resource),
+        timeout,
+        lifetime,
+        not_after,
+        options: Default::default(),
+    }
 }
 
 fn listed() -> String {

@@ -209,6 +209,9 @@ impl Setting<'_> {
             "on-fail" => {
                 operation.on_fail = self.read(on_fail, "restart, ignore, block, stop, standby or fence", report)
             }
+            "enabled" => operation.enabled = self.read(boolean, "true or false", report),
+            "start-delay" => operation.start_delay = self.read(span, time, report),
+            "OCF_CHECK_LEVEL" => operation.params.push((self.name.to_string(), self.value.to_string())),
             _ if OPERATION.contains(&self.name) => {}
             _ => self.unknown(OPERATION.into_iter(), report),
         }

@@ -337,6 +337,7 @@ fn an_address_that_is_stopped_in_order_has_its_last_answers_out() {
         timeout: MARK,
         lifetime: None,
         not_after: None,
+        options: Default::default(),
     });
     type Then<'a> = &'a dyn Fn(&mut Keeper);
     let cases: [(Then<'_>, bool); 4] = [

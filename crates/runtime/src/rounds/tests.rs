@@ -77,7 +77,15 @@ fn order(id: u64, action: OpAction) -> OpRequest {
         wire_check: true,
     };
     let timeout = Duration::from_secs(10);
-    OpRequest { id: OpId(id), action, resource: Arc::new(resource), timeout, lifetime: None, not_after: None }
+    OpRequest {
+        id: OpId(id),
+        action,
+        resource: Arc::new(resource),
+        timeout,
+        lifetime: None,
+        not_after: None,
+        options: Default::default(),
+    }
 }
 
 fn run(test: impl Future<Output = ()>) {
