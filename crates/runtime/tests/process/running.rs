@@ -210,7 +210,8 @@ pub fn reload_of_media_and_gate() {
     assert!(machine.run("ip addr show dev eth0").contains("10.77.0.50"));
 }
 
-/// Memory that was touched is locked, so what is resident is what it costs.
+/// Memory that was touched is locked, so heap and stacks must stay small. The resident part of the program file depends on the
+/// build profile and the page cache; `./run bench guards` measures the total of a release build.
 pub fn small() {
     let mut machine = Machine::new(HA_CF, "alpha 10.77.0.50\n");
     machine.start("daemon");
@@ -224,9 +225,9 @@ pub fn small() {
         .filter(|line| ["VmRSS", "VmLck", "VmHWM", "Rss", "Threads"].iter().any(|name| line.starts_with(name)))
         .collect();
     println!("{}", told.join("; ").replace('\t', " "));
-    let resident = told.iter().find_map(|line| line.strip_prefix("VmRSS:")).expect("a figure");
+    let resident = told.iter().find_map(|line| line.strip_prefix("RssAnon:")).expect("a figure");
     let resident: u64 = resident.trim().trim_end_matches(" kB").parse().expect("kB");
-    assert!(resident <= 16 << 10, "{resident} kB are resident");
+    assert!(resident <= 4 << 10, "{resident} kB of heap and stacks are resident");
 }
 
 /// A script whose stop waits until somebody says so.
