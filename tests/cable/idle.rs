@@ -21,8 +21,10 @@ const MAX_RESIDENT_MB: f64 = 16.0;
 /// Wake-ups a second of all threads at that pace: 20 for its own heartbeats, 20 to 40 for the peer's (whose two packets
 /// come as one or one by one), 2 for the recording.
 const WAKES: f64 = 65.0;
-/// Packets a second: 20 heartbeats on each of two networks, and what finds the neighbours.
-const PACKETS: f64 = 45.0;
+/// Heartbeats a second at that pace: 20 on each of two networks.
+const HEARTBEATS: f64 = 40.0;
+/// Packets a second for neighbour discovery, which does not depend on the pace.
+const OTHER_PACKETS: f64 = 5.0;
 
 /// What a machine's daemons have used up.
 struct Used {
@@ -110,7 +112,7 @@ fn judge(role: &str, before: &Used, after: &Used, keepalive: u64) {
         record_guard("idle owner, default times: resident memory, MB", resident, MAX_RESIDENT_MB);
     }
     assert_eq!(after.processes, 2, "one process beside its supervisor");
-    let (most_wakes, most_packets) = (WAKES * oftener, PACKETS * oftener);
+    let (most_wakes, most_packets) = (WAKES * oftener, HEARTBEATS * oftener + OTHER_PACKETS);
     assert!(wakes <= most_wakes, "{role}: {wakes:.1} wakes/s, the bound is {most_wakes}");
     assert!(packets <= most_packets, "{role}: {packets:.1} packets/s, the bound is {most_packets}");
 }
