@@ -11,6 +11,9 @@ const MESSAGE_BYTES: usize = 1 << 20;
 const NODE_BYTES: usize = 300;
 const HEADER_BYTES: usize = 12 << 10;
 
+/// The number of nodes that an average group is assumed to have run on. Each keeps the state "stopped" of its resources.
+const VISITED_NODES: usize = 7;
+
 /// The longest resources.crm, without fence devices, that `hearth configure` stores in the cluster state.
 const SOURCE_BYTES: usize = 256 << 10;
 
@@ -20,9 +23,11 @@ fn encoded(value: &(impl Serialize + ?Sized)) -> usize {
 }
 
 /// Returns the bytes that a group takes: its definition, and for each resource an allowance for its assignment with the
-/// reason, its may-be-active flag and its state on two nodes. `node` is the length of the longest node name.
-fn group_bytes(group: &GroupSpec, node: usize) -> usize {
-    let state = |spec: &ResourceSpec| 220 + 5 * encoded(&spec.id) + 4 * node;
+/// reason, its may-be-active flag and its state on each node that it has run on. `node` is the length of the longest node name.
+fn group_bytes(group: &GroupSpec, node: usize, node_count: usize) -> usize {
+    let more_nodes = if group.is_copy() { 0 } else { node_count.min(VISITED_NODES) - 2 };
+    let state =
+        |spec: &ResourceSpec| 220 + 5 * encoded(&spec.id) + 4 * node + more_nodes * (20 + encoded(&spec.id) + node);
     encoded(group) + group.resources.iter().map(state).sum::<usize>()
 }
 
@@ -37,7 +42,8 @@ pub(crate) fn check(groups: &[GroupSpec], crm: Option<&str>, nodes: &[NodeName],
         report.push(note("long-file", None, title).help("copy changes to every node, and run `hearth reload` on each"));
     }
     let node = nodes.iter().map(|name| name.as_str().len()).max().unwrap_or(0);
-    let total = groups.iter().map(|group| group_bytes(group, node)).sum::<usize>() + source.as_ref().map_or(0, encoded);
+    let total = groups.iter().map(|group| group_bytes(group, node, nodes.len())).sum::<usize>()
+        + source.as_ref().map_or(0, encoded);
     let capacity = MESSAGE_BYTES.saturating_sub(HEADER_BYTES + nodes.len() * NODE_BYTES);
     if total <= capacity {
         return;
