@@ -36,6 +36,7 @@ mod list;
 mod many;
 mod matrix;
 mod migration;
+mod orders;
 mod pill;
 mod places;
 mod planned;

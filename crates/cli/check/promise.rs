@@ -160,7 +160,7 @@ fn by_watchdog(config: &Config) -> Vec<String> {
 
 /// That the reset comes before a group has had its time to stop.
 fn cut_off(config: &Config, budget: Duration) -> Option<String> {
-    let longest = Some(hearth_config::longest_stop(&config.resources)).filter(|longest| *longest > budget)?;
+    let longest = Some(config.graph.longest_stop(&config.resources)).filter(|longest| *longest > budget)?;
     Some(format!(
         "self-fence: a group may take {} to stop by its timeouts; one that takes longer than {} is ended by the reset",
         span(longest),
@@ -173,7 +173,7 @@ fn by_itself(config: &Config) -> Vec<String> {
     let (Some(it), Some(budget)) = (&config.cluster.self_fence, hearth_config::self_fence_budget(config)) else {
         return Vec::new();
     };
-    let longest = hearth_config::longest_stop(&config.resources);
+    let longest = config.graph.longest_stop(&config.resources);
     let from = match it.within {
         Some(_) => String::new(),
         None if longest.is_zero() => " (nothing but addresses is to stop)".to_owned(),

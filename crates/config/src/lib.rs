@@ -42,8 +42,8 @@ pub(crate) use budget::slot_needs;
 pub use budget::{
     ALLOWANCE, Budget, DISK_BAUD, REACTION, SERIAL_HEARTBEAT, SLOT_EVERY, SLOT_IO, SLOT_MARGIN, SLOT_NAME,
     SLOT_PATIENCE_MIN, STOP_AFTERMATH, TIEBREAKER_LEASE_MIN, TIEBREAKER_TRY, budget, claimed_within, fence_share,
-    fenced_within, longest_stop, pet_period, proven_after, self_fence_budget, serial_heartbeat, serial_move,
-    slot_patience, slot_proof, speed_for, stop_budget, tiebreaker_every,
+    fenced_within, pet_period, proven_after, self_fence_budget, serial_heartbeat, serial_move, slot_patience,
+    slot_proof, speed_for, stop_budget, tiebreaker_every,
 };
 pub use crm::{crm_digest, other_device, with_devices_of, without_devices};
 pub use digest::{digest, list_refusal, reload_refusals};
@@ -56,6 +56,7 @@ pub use secret::{Secrets, masked, redacted, shown, spans};
 pub use source::*;
 pub use value::*;
 
+pub use hearth_graph::Graph;
 pub use hearth_placement::Rules;
 use hearth_types::ResourceModel;
 use report::Report;
@@ -101,6 +102,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     complaints.sort_by_key(|complaint| (complaint.file, complaint.span.as_ref().map(|span| span.start)));
     let failed = complaints.iter().any(|complaint| complaint.level == Level::Error);
     let resources = ResourceModel { groups, auto_failback: file.auto_failback, witnesses };
-    let config = (!failed).then_some(Config { cluster: file.cluster, resources, rules, failing, mounts, keys });
+    let graph = Graph::compile(rules.model());
+    let config = (!failed).then_some(Config { cluster: file.cluster, resources, rules, graph, failing, mounts, keys });
     Parsed { config, complaints }
 }

@@ -23,6 +23,9 @@ pub struct Config {
     /// What resources.crm wishes for the places of what it names.
     #[serde(default, skip_serializing_if = "Rules::is_empty")]
     pub rules: Rules,
+    /// The order edges, management modes and operations of resources.crm.
+    #[serde(default, skip_serializing_if = "hearth_graph::Graph::is_empty")]
+    pub graph: hearth_graph::Graph,
     /// What follows when something fails while it runs.
     #[serde(default, skip_serializing_if = "FailurePolicy::is_empty")]
     pub failing: FailurePolicy,

@@ -6,18 +6,18 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use hearth_cib::{MemberState, Record};
+use hearth_graph::Graph;
 use hearth_types::{
-    Admission, AssignmentId, EpochName, FailurePolicy, GroupId, Incarnation, NodeName, OpAction, OpId, ResourceId,
-    ResourceSpec, Timestamp,
+    Admission, AssignmentId, EpochName, FailurePolicy, Incarnation, NodeName, OpAction, OpId, ResourceId, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::index::Index;
-use crate::local::{Local, REPAIR_PERIOD, State, same_thing};
+use crate::local::{Local, REPAIR_PERIOD, State, is_default};
 use crate::outbox::{Outbox, admitted};
 use crate::started::StartedList;
 use crate::{
-    AddressChange, ExecutorInput, ExecutorOutput, ExecutorTimer, LocalState, Note, NoteKind, OpenFailure,
+    AddressChange, Context, ExecutorInput, ExecutorOutput, ExecutorTimer, LocalState, Note, NoteKind, OpenFailure,
     OutgoingReport, Policy, Rights, StartedResource,
 };
 
@@ -31,6 +31,17 @@ pub struct Executor {
     pub(crate) policy: Policy,
     #[serde(default)]
     pub(crate) failing: FailurePolicy,
+    /// The graph in effect.
+    #[serde(default, skip_serializing_if = "Graph::is_empty")]
+    pub(crate) graph: Graph,
+    /// The last [`ExecutorInput::Graph`]: its digest, the graph, and whether that has taken effect.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) configured: (u64, Graph, bool),
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) context: Context,
+    /// This node has the attribute `maintenance`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) node_in_maintenance: bool,
     pub(crate) stop_everything: bool,
     pub(crate) now: Timestamp,
     /// Whether what leases protect may stand (rights and record), as of the last input.
@@ -66,7 +77,7 @@ pub struct Executor {
     pub(crate) gone: Vec<ResourceId>,
     /// The operations whose recurring monitors the driver still runs for those resources.
     #[serde(skip)]
-    obsolete_monitors: BTreeSet<OpId>,
+    pub(crate) obsolete_monitors: BTreeSet<OpId>,
     #[serde(skip)]
     pub(crate) looks: u64,
 }
@@ -81,6 +92,10 @@ impl Executor {
             rights: Rights { keep: true, start: false, only_again: false, not_after: None },
             policy: Policy::default(),
             failing: FailurePolicy::default(),
+            graph: Graph::default(),
+            configured: Default::default(),
+            context: Context::default(),
+            node_in_maintenance: false,
             stop_everything: false,
             now: Timestamp::ZERO,
             kept: true,
@@ -126,6 +141,13 @@ impl Executor {
                 }
             }
             ExecutorInput::Policy(policy) => self.policy = policy,
+            ExecutorInput::Graph { graph, digest } => {
+                self.configured = (digest, graph, false);
+                if let Some(record) = self.record.clone() {
+                    self.take_record(&record);
+                }
+            }
+            ExecutorInput::Context(context) => self.context = context,
             ExecutorInput::Failing(failing) => {
                 self.failing = failing;
                 self.rouse();
@@ -279,79 +301,14 @@ impl Executor {
         if !same_line || self.record.as_ref().and_then(admission) != admission(record) {
             self.try_stops_anew(record);
         }
-        if !same_line || !self.follow(record) {
+        let has_new_graph = self.activate_graph(record.digest);
+        let attribute = record.attribute(&self.local, hearth_graph::MAINTENANCE_ATTRIBUTE);
+        self.node_in_maintenance = self.graph.is_node_in_maintenance(&self.local, attribute);
+        if !same_line || has_new_graph || !self.follow(record) {
             self.record = Some(record.clone());
             self.take_specs(record);
             self.rouse();
         }
-    }
-
-    /// A specification that is equal is not replaced: nothing that runs by it is touched.
-    fn take_specs(&mut self, record: &Record) {
-        self.resources.values_mut().for_each(|it| it.in_model = false);
-        let is_reconfigured = self.probes_done.is_some();
-        for group in &record.model.groups {
-            for (position, spec) in group.resources.iter().enumerate() {
-                let is_new = is_reconfigured && !self.resources.contains_key(&spec.id);
-                let it = self.known(spec, &group.id);
-                // No other node has had time to report that it already has a newly configured address.
-                it.wire_owed |= is_new && it.is_address();
-                it.in_model = true;
-                it.group = group.id.clone();
-                it.position = position;
-            }
-        }
-        for spec in record.orphans.values() {
-            // An orphan that is back in the model under other keys is stopped by what it was started with.
-            if record.model.resource(&spec.id).is_none() {
-                self.known(spec, &GroupId::from(spec.id.as_str()));
-            }
-        }
-        // What the daemon before us started and the record has forgotten (a rival's record): looked for and stopped.
-        for StartedResource { spec, .. } in self.adoptable.clone().into_values() {
-            if record.spec(&spec.id).is_none() {
-                self.known(&spec, &GroupId::from(spec.id.as_str()));
-            }
-        }
-        let gone = self.resources.iter().filter(|(id, it)| !self.stays(record, id, it));
-        let gone: Vec<ResourceId> = gone.map(|(id, _)| id.clone()).collect();
-        gone.iter().for_each(|id| self.remove(id));
-    }
-
-    /// Removes a resource and ends its recurring monitor, which the driver would otherwise run until the daemon stops.
-    pub(crate) fn remove(&mut self, id: &ResourceId) {
-        let monitor = self.resources.remove(id).and_then(|it| it.watched);
-        // A new cluster's first state lists no resources. They return with the next one, and their probes replace the monitors.
-        self.obsolete_monitors.extend(monitor.filter(|_| self.probes_done.is_some()));
-        self.gone.push(id.clone());
-    }
-
-    pub(crate) fn known(&mut self, spec: &ResourceSpec, group: &GroupId) -> &mut Local {
-        let spent = self.remembered.as_ref().and_then(|(_, spent)| spent.get(&spec.id)).copied();
-        let left = self.adoptable.get(&spec.id);
-        let new = || {
-            let group = left.and_then(|left| left.group.as_ref()).unwrap_or(group);
-            let mut it = Local::new(Arc::new(spec.clone()), group.clone());
-            it.position = left.map_or(0, |left| left.position);
-            it.spent = spent.unwrap_or(it.spent);
-            it
-        };
-        let (now, it) = (self.now, self.resources.entry(spec.id.clone()).or_insert_with(new));
-        if *it.spec != *spec {
-            let retimed = it.spec.monitor != spec.monitor && it.watched.is_some();
-            it.spec = Arc::new(spec.clone());
-            if it.running.as_ref().is_some_and(|running| same_thing(running, spec)) {
-                it.running = Some(it.spec.clone());
-            }
-            if spec.monitor.is_none() {
-                it.monitor_at = None;
-            }
-            if retimed {
-                // Who watches it learns its new times by the next look, or that there are none any more.
-                it.monitor_at = it.first_monitor(&spec.id, now).or(Some(now));
-            }
-        }
-        it
     }
 
     pub(crate) fn disturbed(
@@ -422,7 +379,7 @@ impl Executor {
         self.touch(id);
         let watched =
             |it: &&mut Local| matches!(it.state, State::Running | State::Stopped) && it.spec.monitor.is_some();
-        if let Some(it) = self.resources.get_mut(id).filter(watched) {
+        if let Some(it) = self.resources.get_mut(id).filter(watched).filter(|it| !it.is_within_start_delay(now)) {
             it.monitor_at = Some(now);
         }
     }

@@ -21,7 +21,8 @@ impl Executor {
     /// A resource on this node, for people: what waits for them has failed, whether anything of it is left or not.
     pub fn state_for_people(&self, id: &ResourceId) -> LocalState {
         let waits = |it: &Local| match it.shown() {
-            LocalState::Started => self.is_left_alone(id),
+            LocalState::Started => self.is_left_alone(id) || (it.ignored && self.is_only_monitored(id)),
+            LocalState::Stopped if self.wanted(id) && self.is_unmanaged(it, true) => true,
             LocalState::Stopped => self.wanted(id) && (self.is_left_alone(id) || self.halted_by(id, it).is_some()),
             _ => false,
         };

@@ -7,11 +7,10 @@ use core::time::Duration;
 use hearth_cib::{FORGETS_FROM, ReportKind};
 use hearth_types::{OnFail, OnStopFail, OpAction, OpOutcome, OpResult, ResourceId, Timestamp};
 
+use crate::changes::same_thing;
 use crate::executor::note;
 use crate::failing::FENCED_WITHIN;
-use crate::local::{
-    EARLY_PERIOD, REPAIR_PERIOD, RESTART_PERIOD, Running, SOON, STOP_RETRY, State, URGENT_RETRY, Why, same_thing,
-};
+use crate::local::{EARLY_PERIOD, REPAIR_PERIOD, RESTART_PERIOD, Running, SOON, STOP_RETRY, State, URGENT_RETRY, Why};
 use crate::tell::along_with_others;
 use crate::{AddressChange, Executor, ExecutorOutput, NoteKind};
 
@@ -31,10 +30,11 @@ impl Executor {
             OpAction::Start => self.start_ended(now, &id, &op, &result, out),
             OpAction::Stop => self.stop_ended(now, &id, &op, &result, out),
             OpAction::Monitor => {
-                self.monitored(now, &id, &op, result.outcome, out);
-                self.demote_failed(&id);
+                self.monitored(now, &id, &op, result.outcome.clone(), out);
+                self.fail_copy_of_role(&id, &result.outcome);
             }
-            OpAction::Notify | OpAction::Reload => {}
+            OpAction::Reload => self.reload_ended(now, &id, &op, &result, out),
+            OpAction::Notify => {}
             OpAction::MigrateTo | OpAction::MigrateFrom => self.migrated(now, &id, &op, &result, out),
         }
         if let Some(it) = self.resources.get_mut(&id) {
@@ -53,11 +53,13 @@ impl Executor {
         out: &mut Vec<ExecutorOutput>,
     ) {
         let wanted = self.wanted(id);
+        let outcome =
+            if outcome != OpOutcome::Cancelled && self.is_spare_role(id) { OpOutcome::NotRunning } else { outcome };
         if self.resources.get(id).is_some_and(|it| it.state == State::Stopped) {
             return self.looked(now, id, &outcome, wanted, out);
         }
         let adoptable = self.adoptable.remove(id).map(|left| left.spec);
-        let in_maintenance = self.is_in_maintenance(id);
+        let in_maintenance = self.is_in_maintenance(id) || self.is_only_monitored(id);
         let Some(it) = self.resources.get_mut(id) else { return };
         let failed = match outcome {
             OpOutcome::Ok => {
@@ -109,14 +111,6 @@ impl Executor {
         self.outbox.push(id, op.upto, ReportKind::ProbeFailed { code, message });
     }
 
-    fn is_in_maintenance(&self, id: &ResourceId) -> bool {
-        if self.is_left_alone(id) {
-            return true;
-        }
-        let group = self.resources.get(id).map(|it| &it.group);
-        group.zip(self.record.as_ref()).is_some_and(|(group, record)| record.maintenance_of(group).is_some())
-    }
-
     /// Of what should not run here. No answer says nothing: that it was stopped has been confirmed.
     fn looked(
         &mut self,
@@ -126,15 +120,20 @@ impl Executor {
         wanted: bool,
         out: &mut Vec<ExecutorOutput>,
     ) {
+        let is_unmanaged = self.is_only_monitored(id);
         let Some(it) = self.resources.get_mut(id) else { return };
         it.monitor_at = it.look_period().map(|period| now + period);
-        if *outcome != OpOutcome::Ok || wanted {
+        if *outcome != OpOutcome::Ok || (wanted && !is_unmanaged) {
             return;
         }
         // By whom, and with which parameters, nobody knows: it counts as what the record names.
         it.running = Some(it.spec.clone());
         it.state = State::Running;
         it.started_at = None;
+        if is_unmanaged {
+            (it.left_off, it.taken, it.monitor_at) = (false, true, it.first_monitor(id, now));
+            return note(out, NoteKind::Adopted, Some(id), "found running; it is unmanaged, so it is not touched");
+        }
         note(out, NoteKind::FoundRunning, Some(id), "found running, but it should not run here");
     }
 
@@ -157,7 +156,7 @@ impl Executor {
                 it.running = Some(op.spec.clone());
                 it.taken = true;
                 it.wire_owed = false;
-                it.restarting = false;
+                (it.restarting, it.left_off) = (false, false);
                 it.trouble_reported = false;
                 it.monitor_at = it.first_monitor(id, now);
                 if it.is_address() {
@@ -293,9 +292,12 @@ impl Executor {
         out: &mut Vec<ExecutorOutput>,
     ) {
         let in_maintenance = self.is_in_maintenance(id);
-        let on_fail = self.failing.on_fail(id);
+        let (on_fail, is_unmanaged) = (self.failing.on_fail(id), self.is_only_monitored(id));
         let Some(it) = self.resources.get_mut(id) else { return };
-        it.monitor_at = it.spec.monitor.map(|period| now + period);
+        it.reschedule_monitor(now);
+        if is_unmanaged {
+            return self.observe(id, op, &outcome, out);
+        }
         let not_running = outcome == OpOutcome::NotRunning;
         if in_maintenance {
             // It was asked before that began.

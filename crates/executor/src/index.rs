@@ -1,5 +1,5 @@
-//! Which resources an input concerns. What is to be done for a group follows from its own resources and from a few facts
-//! that all groups share: with hundreds of them an input costs no more than those of which something is new.
+//! Which resources an input concerns. What is to be done for a group follows from its own resources, those that it waits for,
+//! and a few facts that all groups share: with hundreds of them an input costs no more than those of which something is new.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -8,7 +8,7 @@ use hearth_types::{GroupId, OpAction, OpId, ResourceId, Timestamp};
 
 use crate::local::{Local, State};
 use crate::outbox::admitted;
-use crate::{Executor, ExecutorTimer};
+use crate::{Context, Executor, ExecutorTimer};
 
 /// Groups that are looked at with one input, at some 3 us each: the others wait for the next one, which is due at once. What
 /// has lost its right waits for nothing.
@@ -26,6 +26,8 @@ struct Facts {
     /// What the record says of this run of this node.
     node: Option<(MemberState, bool)>,
     probing: bool,
+    context: Context,
+    node_in_maintenance: bool,
 }
 
 /// What is known of one resource without a look at it.
@@ -55,12 +57,37 @@ pub(crate) struct Index {
     unknown: usize,
     held: usize,
     strays: BTreeSet<ResourceId>,
+    /// The groups with an action that is waiting for a resource of another group.
+    waiters: BTreeMap<ResourceId, BTreeSet<GroupId>>,
+    /// The groups with a start that is waiting for a resource that is not assigned to this node.
+    restless: BTreeSet<GroupId>,
 }
 
 impl Index {
     /// Something of that group is new.
     pub(crate) fn touch(&mut self, group: &GroupId) {
         self.touched.insert(group.clone());
+    }
+
+    /// Reconsiders a group with an input that is due at once.
+    pub(crate) fn revisit_soon(&mut self, group: &GroupId) {
+        self.touch(group);
+        self.behind = true;
+    }
+
+    /// Reconsiders a group together with the resource that it is waiting for.
+    pub(crate) fn add_waiter(&mut self, awaited: &ResourceId, group: &GroupId) {
+        self.waiters.entry(awaited.clone()).or_default().insert(group.clone());
+    }
+
+    /// Reconsiders a group with the next input, whatever that concerns.
+    pub(crate) fn await_any_change(&mut self, group: &GroupId) {
+        self.restless.insert(group.clone());
+    }
+
+    /// Returns the groups that are waiting for a resource. They register again if they still have to wait.
+    pub(crate) fn take_waiters(&mut self, awaited: &ResourceId) -> BTreeSet<GroupId> {
+        self.waiters.remove(awaited).unwrap_or_default()
     }
 
     fn put(&mut self, id: &ResourceId, new: Entry) {
@@ -219,7 +246,7 @@ impl Executor {
             let it = Entry { due: None, ..self.index.entries.get(&id).cloned().unwrap_or_default() };
             self.index.put(&id, it);
         }
-        let ids = self.touched(&self.index.touched);
+        let ids = self.members_of(&self.index.touched);
         self.note(&ids);
         let facts = self.facts(now);
         if self.index.facts != Some(facts) {
@@ -240,10 +267,24 @@ impl Executor {
         }
         self.index.behind = !self.index.touched.is_empty();
         self.looks += turn.len() as u64;
-        self.touched(&turn)
+        self.add_related(&mut turn);
+        self.members_of(&turn)
     }
 
-    fn touched(&self, groups: &BTreeSet<GroupId>) -> Vec<ResourceId> {
+    /// Adds the groups that may be able to act because of a change in these.
+    fn add_related(&mut self, groups: &mut BTreeSet<GroupId>) {
+        let ids = self.members_of(groups);
+        for it in ids.iter().filter_map(|id| self.resources.get(id)).filter(|it| it.spec.is_copy()) {
+            groups.extend(self.roles_of(it).chain(self.copy_of_role(it)).map(|other| other.group.clone()));
+        }
+        if !self.index.waiters.is_empty() {
+            self.members_of(groups).iter().for_each(|id| groups.append(&mut self.index.take_waiters(id)));
+        }
+        groups.append(&mut self.index.restless);
+    }
+
+    /// Returns the resources of these groups, by name.
+    pub(crate) fn members_of(&self, groups: &BTreeSet<GroupId>) -> Vec<ResourceId> {
         let groups = groups.iter().filter_map(|group| self.index.groups.get(group));
         let mut ids: Vec<ResourceId> = groups.flatten().cloned().collect();
         ids.sort_unstable();
@@ -260,6 +301,8 @@ impl Executor {
             start: (rights.start, rights.start && rights.not_after.is_none_or(|limit| now < limit)),
             only_again: rights.only_again,
             node: node.map(|node| (node.member, node.probed)),
+            context: self.context,
+            node_in_maintenance: self.node_in_maintenance,
             probing: !node.is_some_and(|node| node.probed) && self.has_unknown(),
         }
     }

@@ -5,6 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 use hearth_cib::{Record, ReportKind};
+use hearth_graph::Graph;
 use hearth_types::{
     AssignmentId, FailurePolicy, GroupId, OpAction, OpId, OpRequest, OpResult, ResourceId, ResourceSpec, Timestamp,
 };
@@ -41,6 +42,15 @@ pub struct Policy {
     pub stop_all_on_loss: bool,
     /// Kernel lifetime of an address when it is started (R-LEASE-11); none: unlimited.
     pub lifetime: Option<Duration>,
+}
+
+/// Circumstances of this node that the cluster state does not show.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Context {
+    /// The node is shutting down or is no member. It stops what is not assigned to it, even if that is unmanaged.
+    pub is_releasing: bool,
+    /// A new resources.crm is being written. Changes wait for it, because it may alter the order or the management modes.
+    pub awaits_files: bool,
 }
 
 /// What somebody else, or the kernel, did to an address.
@@ -86,6 +96,16 @@ pub enum ExecutorInput<'a> {
     Rights(Rights),
     /// How it is to act.
     Policy(Policy),
+    /// The graph of this node's files. It takes effect when the cluster state has the same digest of resources; until then the
+    /// previous graph stays in effect.
+    Graph {
+        /// The graph.
+        graph: Graph,
+        /// The digest of the resources in the same files.
+        digest: u64,
+    },
+    /// The circumstances of this node.
+    Context(Context),
     /// What follows when something fails while it runs.
     Failing(FailurePolicy),
     /// What had failed under the daemon before us and waits for people, from /run. At most once, before the first record.
@@ -207,6 +227,10 @@ pub enum NoteKind {
     AddressExpired,
     /// The right to keep what it holds has ended.
     RightsEnded,
+    /// Changed parameters were applied without a restart.
+    Reloaded,
+    /// A reload failed; a restart follows.
+    ReloadFailed,
 }
 
 /// Something that a person may want to know.

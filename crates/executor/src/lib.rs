@@ -10,33 +10,40 @@
 //! Inputs: [`ExecutorInput`]. Outputs: [`ExecutorOutput`], in order.
 //!
 //! Invariants: nothing is started or stopped before everything was probed, nothing is started without the right to and
-//! an assignment that the record holds and no report of ours has spent (R-TAKE-1); a group starts in order and stops in
-//! reverse, except that addresses go first when the right to keep them ends (R-LEASE-5); never two operations on one
+//! an assignment that the record holds and no report of ours has spent (R-TAKE-1); starts and stops keep the order of groups,
+//! roles and constraints (`blocker`), except that addresses go first when the right to keep them ends (R-LEASE-5); never two operations on one
 //! resource at once; what is equal is not touched.
 #![no_std]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
 
+mod blocker;
+mod changes;
 mod checks;
 mod copies;
+mod definitions;
 mod executor;
 mod failing;
 mod finish;
 mod index;
 mod io;
 mod local;
+mod management;
 mod migration;
+mod monitors;
 mod outbox;
+mod roles;
 mod settle;
 mod started;
+mod survey;
 #[cfg(test)]
 mod table;
 mod tell;
 
 pub use executor::Executor;
 pub use io::{
-    AddressChange, ExecutorInput, ExecutorOutput, ExecutorTimer, LocalState, Note, NoteKind, OpenFailure,
+    AddressChange, Context, ExecutorInput, ExecutorOutput, ExecutorTimer, LocalState, Note, NoteKind, OpenFailure,
     OutgoingReport, Policy, Rights, StartedResource,
 };
 pub use started::StartedList;

@@ -2,11 +2,14 @@
 
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::time::Duration;
+use hearth_graph::Operations;
 use hearth_types::{AssignmentId, GroupId, OpAction, OpId, ResourceId, ResourceSpec, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::copies::Word;
+use crate::survey::Effect;
 use crate::{AddressChange, LocalState};
 
 /// What is known of it.
@@ -122,6 +125,29 @@ pub(crate) struct Local {
     /// What was known when its last stop was ordered that ended well.
     #[serde(default)]
     pub swept: AssignmentId,
+    /// Its `op` definitions.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub operations: Operations,
+    /// When each of [`Operations::explicit_monitors`] is due; empty until they are scheduled.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub monitors_due: Vec<Timestamp>,
+    /// A mandatory predecessor is down or going down.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_undermined: bool,
+    /// Its effect on its dependents.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub effect: Effect,
+    /// Its start cannot be expected soon, so optional orders do not wait for it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_stalled: bool,
+    /// The changed parameters could not be reloaded.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub reload_failed: bool,
+}
+
+/// Returns true for a value that need not be stored.
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl Local {
@@ -159,6 +185,12 @@ impl Local {
             word: None,
             arrives: false,
             swept: AssignmentId(0),
+            operations: Operations::default(),
+            monitors_due: Vec::new(),
+            is_undermined: false,
+            effect: Effect::None,
+            is_stalled: false,
+            reload_failed: false,
         }
     }
 
@@ -176,9 +208,9 @@ impl Local {
         self.running.clone().unwrap_or_else(|| self.spec.clone())
     }
 
-    /// It runs with other parameters than the record wants.
-    pub(crate) fn changed(&self) -> bool {
-        self.running.as_ref().is_some_and(|running| !same_thing(running, &self.spec))
+    /// Returns true while an operation is changing its state.
+    pub(crate) fn is_changing(&self) -> bool {
+        self.op.as_ref().is_some_and(|op| !matches!(op.action, OpAction::Probe | OpAction::Monitor))
     }
 
     /// Whether maintenance keeps it as it is (R-TAKE-10): what had begun before is brought to its end.
@@ -202,7 +234,9 @@ impl Local {
         self.trouble_reported = false;
         self.stop_retry_at = Timestamp::ZERO;
         self.repairs = 0;
+        self.reload_failed = false;
         self.monitor_at = None;
+        self.monitors_due.clear();
         self.announce_at = None;
     }
 
@@ -254,15 +288,10 @@ impl Local {
         Some(Self::within(self.look_period()?, id, now))
     }
 
-    fn within(period: Duration, id: &ResourceId, now: Timestamp) -> Timestamp {
+    pub(crate) fn within(period: Duration, id: &ResourceId, now: Timestamp) -> Timestamp {
         let hash = id.as_str().bytes().fold(0u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(u32::from(byte)));
         now + period / 2 + period / 128 * (hash % 64)
     }
-}
-
-/// Whether two specifications are the same thing running: limits and periods may differ.
-pub(crate) fn same_thing(one: &ResourceSpec, other: &ResourceSpec) -> bool {
-    one.class == other.class && one.agent == other.agent && one.args == other.args && one.kind == other.kind
 }
 
 /// Between two tries of a stop that failed.

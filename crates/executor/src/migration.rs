@@ -10,7 +10,7 @@ use hearth_types::{NodeName, OpAction, OpResult, ResourceId, ResourceSpec, Times
 use crate::executor::note;
 use crate::finish::failure_of;
 use crate::local::{Running, State, Why};
-use crate::settle::{Intent, Survey};
+use crate::survey::{Intent, Survey};
 use crate::{Executor, ExecutorOutput, NoteKind};
 
 /// What this node has to do with it.

@@ -1,48 +1,41 @@
 //! What is to be done next: what the record wants here against what is here.
 
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use hearth_cib::{MemberState, Record};
-use hearth_types::{Admission, AssignmentId, NodeName, OpAction, OpId, OpRequest, ResourceId, ResourceSpec, Timestamp};
+use hearth_graph::Action;
+use hearth_types::{
+    Admission, AssignmentId, NodeName, OpAction, OpId, OpOptions, OpRequest, ResourceId, ResourceSpec, Timestamp,
+};
 
+use crate::blocker::Wait;
+use crate::changes::changed_parameters;
 use crate::executor::note;
 use crate::local::{Local, Running, State, Why};
 use crate::migration::Half;
 use crate::outbox::admitted;
+use crate::survey::{Intent, Survey};
 use crate::{Executor, ExecutorOutput, ExecutorTimer, NoteKind};
 
-/// What should become of a resource here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Intent {
-    /// It is to run.
-    Run,
-    /// It stays as it is: we may keep it and start nothing.
-    Leave,
-    /// It is to stop.
-    Stop,
-    /// It is in maintenance: nothing is done to it.
-    Rest,
+/// Why a resource that should run here is not started now.
+pub(crate) struct Hindrance {
+    /// The reason as status shows it.
+    pub reason: String,
+    /// The resource that it waits for, if the order is the cause.
+    pub wait: Option<Wait>,
+    /// The cause will not pass by itself soon.
+    pub is_lasting: bool,
 }
 
-/// What one pass has found out about the resources that it looks at, which are all of their groups.
-pub(crate) struct Survey {
-    pub intent: BTreeMap<ResourceId, Intent>,
-    /// What holds something and must be stopped, be it to be started again.
-    pub to_stop: BTreeMap<ResourceId, bool>,
-    /// Not everything was probed under this admission: nothing else is done before.
-    pub probing: bool,
-}
-
-impl Survey {
-    pub(crate) fn intent(&self, id: &ResourceId) -> Intent {
-        self.intent.get(id).copied().unwrap_or(Intent::Stop)
+impl Hindrance {
+    fn passing(reason: impl Into<String>) -> Option<Hindrance> {
+        Some(Hindrance { reason: reason.into(), wait: None, is_lasting: false })
     }
 
-    pub(crate) fn must_stop(&self, id: &ResourceId) -> bool {
-        self.to_stop.get(id).copied().unwrap_or(false)
+    fn lasting(reason: impl Into<String>) -> Option<Hindrance> {
+        Some(Hindrance { reason: reason.into(), wait: None, is_lasting: true })
     }
 }
 
@@ -54,7 +47,7 @@ impl Executor {
             return Vec::new();
         }
         let ids = self.concerned(now);
-        let survey = self.survey(&ids);
+        let (ids, survey) = self.survey(ids);
         for id in &ids {
             self.cancel(id, &survey, out);
         }
@@ -68,6 +61,7 @@ impl Executor {
             self.probe(now, id, out);
             self.send(now, id, &survey, out);
             self.start(now, id, &survey, out);
+            self.reload(id, &survey, out);
             self.monitor(now, id, &survey, out);
             self.look(now, id, &survey, out);
         }
@@ -76,98 +70,35 @@ impl Executor {
         ids
     }
 
-    /// The others of its group, by their names.
-    fn beside<'a>(&'a self, it: &'a Local) -> impl Iterator<Item = (&'a ResourceId, &'a Local)> {
-        self.members(&it.group).filter_map(|id| Some((id, self.resources.get(id)?)))
-    }
-
     fn is_urgent(&self, id: &ResourceId) -> bool {
         !self.kept && self.resources.get(id).is_some_and(Local::is_address)
     }
 
-    /// Whether the record wants it to run here, under an id that no report of ours has given back.
-    pub(crate) fn wanted(&self, id: &ResourceId) -> bool {
-        let (Some(record), Some(it)) = (&self.record, self.resources.get(id)) else { return false };
-        !self.stop_everything && record.wants(id, &self.local).is_some_and(|assignment| assignment > it.spent)
-    }
-
-    fn intent_of(&self, id: &ResourceId, it: &Local) -> Intent {
-        match (self.wanted(id), self.kept) {
-            (wanted, true) if it.can_rest() && (self.rests(it, wanted) || (wanted && self.is_left_alone(id))) => {
-                Intent::Rest
-            }
-            (false, true) if self.is_sent_from_here(id) => Intent::Rest,
-            (false, _) => Intent::Stop,
-            (true, true) => Intent::Run,
-            (true, false) if it.is_address() || self.policy.stop_all_on_loss => Intent::Stop,
-            (true, false) => Intent::Leave,
-        }
-    }
-
-    /// Whether people work on it. What runs here though it is another node's was started by them, or by whoever it was.
-    fn rests(&self, it: &Local, wanted: bool) -> bool {
-        let Some(record) = self.record.as_ref().filter(|_| it.in_model && !self.stop_everything) else { return false };
-        let is_elsewhere = || record.assignments.get(&it.group).is_some_and(|assignment| assignment.node != self.local);
-        record.maintenance_of(&it.group).is_some() && (wanted || (it.started_at.is_none() && is_elsewhere()))
-    }
-
-    fn survey(&mut self, ids: &[ResourceId]) -> Survey {
-        let mut intent: BTreeMap<ResourceId, Intent> = BTreeMap::new();
-        // Nothing is stopped to be started again while it could not be.
-        let may_start = self.rights.start;
-        for id in ids {
-            self.expect_arrival(id);
-            let Some(wish) = self.resources.get(id).map(|it| self.intent_of(id, it)) else { continue };
-            intent.insert(id.clone(), wish);
-            let Some(it) = self.resources.get_mut(id) else { continue };
-            let ill = matches!(it.state, State::Dirty(_)) || (may_start && it.changed());
-            // It may have become well again by itself: the old parameters are back in the record.
-            let on_its_way = it.restarting && it.state != State::Running;
-            it.has_run = wish != Intent::Stop && (it.has_run || it.state == State::Running);
-            it.unwatched |= wish == Intent::Rest;
-            it.restarting = (ill || on_its_way) && !it.is_address() && wish == Intent::Run;
-        }
-        let mut to_stop = BTreeMap::new();
-        for (id, wish) in &intent {
-            let Some(it) = self.resources.get(id) else { continue };
-            let own = match wish {
-                Intent::Run => matches!(it.state, State::Dirty(_)) || (may_start && it.changed()),
-                Intent::Leave => matches!(it.state, State::Dirty(_)),
-                Intent::Stop => true,
-                Intent::Rest => false,
-            };
-            // What leans on something that is being restarted is restarted with it. Nothing leans on an address so
-            // much that it must not be put back under it.
-            let leans = || {
-                let before = |other: &Local| other.in_model && other.position < it.position && other.restarting;
-                it.in_model && self.beside(it).any(|(_, other)| before(other))
-            };
-            to_stop.insert(id.clone(), it.holds() && *wish != Intent::Rest && (own || leans()));
-        }
-        let probed = self.record.as_ref().and_then(|record| admitted(record, &self.local, self.incarnation));
-        let probing = !probed.is_some_and(|node| node.probed) && self.has_unknown();
-        Survey { intent, to_stop, probing }
-    }
-
     fn cancel(&mut self, id: &ResourceId, survey: &Survey, out: &mut Vec<ExecutorOutput>) {
+        let is_paused = match survey.intent(id) {
+            Intent::Rest => !self.is_only_monitored(id),
+            Intent::Stop => self.is_spare_role(id) || self.is_unmonitored(id),
+            Intent::Run | Intent::Leave => false,
+        };
         let Some(it) = self.resources.get_mut(id) else { return };
         it.take_back_word(id, survey);
-        if survey.intent(id) == Intent::Rest
-            && let Some(op) = it.watched.take()
-        {
+        if is_paused && let Some(op) = it.watched.take() {
             // Nobody looks at it either.
             out.push(ExecutorOutput::CancelOp(op));
+            if it.state == State::Stopped {
+                it.monitor_at = None;
+            }
         }
         let (looks, group) = (it.looks(), &it.group);
         let Some(op) = it.op.as_mut() else { return };
         let unwanted = match op.action {
             OpAction::Start => survey.intent(id) != Intent::Run,
-            OpAction::Monitor => survey.must_stop(id),
+            OpAction::Monitor | OpAction::Reload => survey.must_stop(id),
             // Whatever a look would find: it is to run here now.
             OpAction::Probe => looks && survey.intent(id) == Intent::Run,
             OpAction::MigrateTo => survey.intent(id) != Intent::Rest,
             OpAction::MigrateFrom => survey.intent(id) != Intent::Run,
-            OpAction::Stop | OpAction::Notify | OpAction::Reload => false,
+            OpAction::Stop | OpAction::Notify => false,
         };
         if unwanted && !op.cancelled {
             op.cancelled = true;
@@ -176,20 +107,12 @@ impl Executor {
         }
     }
 
-    /// Reverse order: whatever stands behind it in its group and is to stop has stopped.
     fn stop(&mut self, now: Timestamp, id: &ResourceId, survey: &Survey, out: &mut Vec<ExecutorOutput>) {
         let Some(it) = self.resources.get(id) else { return };
         if it.op.is_some() || !survey.must_stop(id) || it.stop_retry_at > now {
             return;
         }
-        let urgent = self.is_urgent(id);
-        let behind = self.beside(it).any(|(other_id, other)| {
-            other.position > it.position && {
-                let unknown = other.state == State::Unknown && survey.intent(other_id) == Intent::Stop;
-                survey.must_stop(other_id) || other.doing(OpAction::Start) || unknown
-            }
-        });
-        if !urgent && (survey.probing || behind || (self.kept && self.is_promoted(it))) {
+        if !self.is_urgent(id) && (survey.probing || self.blocker(it, Action::Stop, survey).is_some()) {
             return;
         }
         let spec = it.to_stop();
@@ -220,7 +143,7 @@ impl Executor {
         if !startable || it.op.is_some() || survey.intent(id) != Intent::Run {
             return;
         }
-        if self.hindrance(now, id, it, survey).is_some() {
+        if self.hindrance(now, it, survey).is_some() {
             return;
         }
         let (spec, repair) = (it.spec.clone(), it.state == State::Gone);
@@ -247,21 +170,22 @@ impl Executor {
     }
 
     /// Why something that is wanted here is not started now. Asked again immediately before the order (R-LEASE-5).
-    pub(crate) fn hindrance(&self, now: Timestamp, id: &ResourceId, it: &Local, survey: &Survey) -> Option<String> {
+    pub(crate) fn hindrance(&self, now: Timestamp, it: &Local, survey: &Survey) -> Option<Hindrance> {
+        let id = &it.spec.id;
         if !self.rights.start || self.rights.not_after.is_some_and(|limit| now >= limit) {
-            return Some("this node may not start anything now".into());
+            return Hindrance::passing("this node may not start anything now");
         }
         if self.rights.only_again && !it.has_run {
-            return Some("a node whose heartbeats are refused, or cannot come in, may run it".into());
+            return Hindrance::lasting("a node whose heartbeats are refused, or cannot come in, may run it");
         }
         if !it.home {
-            return Some("there is no interface for it".into());
+            return Hindrance::lasting("there is no interface for it");
         }
         if it.retry_at > now {
-            return Some("it failed a moment ago and is tried again soon".into());
+            return Hindrance::passing("it failed a moment ago and is tried again soon");
         }
         if let Some(failed) = self.halted_by(id, it) {
-            return Some(format!(
+            return Hindrance::lasting(format!(
                 "{failed} has failed, and stays stopped (on_fail stop) until `hearth clear {failed}`"
             ));
         }
@@ -269,48 +193,48 @@ impl Executor {
             return None;
         }
         if let Some(reason) = self.foreign.get(id) {
-            return Some(reason.clone());
+            return Hindrance::lasting(reason.clone());
         }
         let node = self.record.as_ref().and_then(|record| admitted(record, &self.local, self.incarnation));
         if node.is_none_or(|node| node.member != MemberState::Admitted) {
-            return Some("this node has not joined yet".into());
+            return Hindrance::passing("this node has not joined yet");
         }
         // R-TAKE-3: after a healed split the record knows what the loser still runs, though it is assigned here.
         let holder = self.record.as_ref().and_then(|record| record.active_nodes(id).find(|node| **node != self.local));
         match (self.half(id), holder.filter(|_| !it.spec.owns.is_empty())) {
             (Some(half), _) => {
                 if let Some(why) = self.migration_waits(id, &half) {
-                    return Some(why.into());
+                    return Hindrance::passing(why);
                 }
             }
-            (None, Some(holder)) => return Some(format!("it may still run on {holder}")),
+            (None, Some(holder)) => return Hindrance::lasting(format!("it may still run on {holder}")),
             (None, None) => {}
         }
         if survey.probing {
-            return Some("Hearth first checks what runs here".into());
+            return Hindrance::passing("Hearth first checks what runs here");
         }
-        let mut group = self.beside(it).filter(|(_, other)| other.in_model);
-        let in_the_way = group.find(|(other_id, other)| match other.position.cmp(&it.position) {
-            core::cmp::Ordering::Less => {
-                other.state != State::Running || survey.must_stop(other_id) || other.doing(OpAction::Stop)
-            }
-            core::cmp::Ordering::Equal => false,
-            core::cmp::Ordering::Greater => survey.must_stop(other_id) || other.doing(OpAction::Stop),
-        });
-        if let Some((other, _)) = in_the_way {
-            return Some(format!("it waits for {other}"));
-        }
-        if let Some(copy) = self.awaited_copy(it) {
-            return Some(format!("it waits for {copy}"));
+        if let Some(wait) = self.blocker(it, Action::Start, survey) {
+            return Some(Hindrance { reason: wait.reason(), is_lasting: self.is_lasting(&wait), wait: Some(wait) });
         }
         if self.owes_wire_check(id, it) {
             match self.wire.get(id) {
                 Some(Ok(())) => {}
-                Some(Err(Some(hardware))) => return Some(format!("another machine uses the address: {hardware}")),
-                Some(Err(None)) | None => return Some("Hearth checks whether another machine uses the address".into()),
+                Some(Err(Some(hardware))) => {
+                    return Hindrance::lasting(format!("another machine uses the address: {hardware}"));
+                }
+                Some(Err(None)) | None => {
+                    return Hindrance::passing("Hearth checks whether another machine uses the address");
+                }
             }
         }
         None
+    }
+
+    /// Returns true if a wait will not end by itself soon.
+    pub(crate) fn is_lasting(&self, wait: &Wait) -> bool {
+        let Wait::Local(id) = wait else { return true };
+        let is_stuck = |it: &Local| it.is_stalled || it.trouble_reported || self.intent_of(it) == Intent::Rest;
+        self.resources.get(id).is_some_and(is_stuck)
     }
 
     /// R-TAKE-6. Where one of several nodes decides alone, nobody's word says that an address is free, not even one that it
@@ -327,38 +251,6 @@ impl Executor {
             && it.spec.wire_check
             && !it.taken
             && (it.wire_owed || self.record.as_ref().is_some_and(unvouched))
-    }
-
-    fn monitor(&mut self, now: Timestamp, id: &ResourceId, survey: &Survey, out: &mut Vec<ExecutorOutput>) {
-        let Some(it) = self.resources.get_mut(id) else { return };
-        let idle = it.state == State::Running && it.op.is_none() && survey.intent(id) != Intent::Rest;
-        if !idle || survey.must_stop(id) {
-            return;
-        }
-        let first = || it.monitor_at.or_else(|| it.first_monitor(id, now));
-        let Some(due) = (if it.unwatched { Some(now) } else { first() }) else { return };
-        it.monitor_at = Some(due);
-        if due <= now && !survey.probing {
-            let spec = it.to_stop();
-            self.order(id, OpAction::Monitor, spec, out);
-        }
-    }
-
-    /// What should not run here is looked for too, so that what somebody started by hand, or what came up with the machine,
-    /// is found while this daemon runs and not by the next one.
-    fn look(&mut self, now: Timestamp, id: &ResourceId, survey: &Survey, out: &mut Vec<ExecutorOutput>) {
-        let takes_part = self.kept && !self.stop_everything && !survey.probing;
-        let Some(it) = self.resources.get_mut(id) else { return };
-        let idle = it.state == State::Stopped && it.op.is_none() && it.retry_at <= now;
-        if !takes_part || !idle || survey.intent(id) != Intent::Stop {
-            return;
-        }
-        let Some(due) = it.monitor_at.or_else(|| it.first_look(id, now)) else { return };
-        it.monitor_at = Some(due);
-        if due <= now {
-            let spec = it.spec.clone();
-            self.order(id, OpAction::Probe, spec, out);
-        }
     }
 
     pub(crate) fn order(
@@ -385,6 +277,14 @@ impl Executor {
         };
         let lifetime = self.policy.lifetime.filter(|_| starts && spec.address().is_some());
         if let Some(it) = self.resources.get_mut(id) {
+            let settings = it.settings(action);
+            let timeout = settings.and_then(|settings| settings.timeout).unwrap_or(timeout);
+            let reloaded = it.running.as_ref().filter(|_| action == OpAction::Reload);
+            let options = OpOptions {
+                variables: it.operations.variables(settings),
+                changed: reloaded.map(|running| changed_parameters(running, &spec)).unwrap_or_default(),
+                explicit_monitors: !it.operations.explicit_monitors().is_empty(),
+            };
             // What it means for the others of its group is seen with the next input.
             self.index.touch(&it.group);
             it.op = Some(Running { id: op, action, upto, spec, not_after, cancelled: false, watched: false });
@@ -395,7 +295,7 @@ impl Executor {
                 timeout,
                 lifetime,
                 not_after,
-                options: Default::default(),
+                options,
             }));
         }
     }

@@ -138,6 +138,8 @@ fn has_event(input: &ExecutorInput<'_>) -> bool {
         ExecutorInput::CopiesTold { .. } => false,
         // From configuration; and what the machine begins with.
         ExecutorInput::Policy(_) | ExecutorInput::Failing(_) | ExecutorInput::Started { .. } => false,
+        // They concern only resources of resources.crm.
+        ExecutorInput::Graph { .. } | ExecutorInput::Context(_) => false,
     }
 }
 

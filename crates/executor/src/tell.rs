@@ -1,13 +1,17 @@
 //! What is told to others: reports to the record, addresses that need the wire, announcements, waits.
 
+use alloc::format;
 use alloc::vec::Vec;
 use hearth_cib::{MemberState, ReportKind, ResourceState};
+use hearth_graph::Action;
 use hearth_types::{OnStopFail, OpAction, ResourceId, ResourceSpec, Timestamp};
 
+use crate::blocker::Wait;
 use crate::local::{ANNOUNCE_PERIOD, EARLY_PERIOD, EARLY_ROUNDS, Local, Running, State};
 use crate::migration::Half;
 use crate::outbox::admitted;
-use crate::settle::{Intent, Survey};
+use crate::settle::Hindrance;
+use crate::survey::{Intent, Survey};
 use crate::{Executor, ExecutorOutput, StartedResource};
 
 impl Executor {
@@ -61,24 +65,43 @@ impl Executor {
         }
     }
 
+    /// Reports why resources are waiting, and arranges for each to be reconsidered when its obstacle changes.
     fn tell_waiting(&mut self, now: Timestamp, ids: &[ResourceId], survey: &Survey, out: &mut Vec<ExecutorOutput>) {
-        let mut changes = Vec::new();
-        for id in ids {
+        let hindrance = |id: &ResourceId| {
+            let it = self.resources.get(id).filter(|it| it.op.is_none())?;
+            if survey.must_stop(id) {
+                let wait = self.blocker(it, Action::Stop, survey)?;
+                let Wait::Local(other) = &wait else { return None };
+                let reason = format!("it cannot stop while {other} is active");
+                return Some(Hindrance { reason, is_lasting: self.is_lasting(&wait), wait: Some(wait) });
+            }
+            let waits = matches!(it.state, State::Stopped | State::Gone) && survey.intent(id) == Intent::Run;
+            waits.then(|| self.hindrance(now, it, survey)).flatten()
+        };
+        let hindrances: Vec<Option<Hindrance>> = ids.iter().map(hindrance).collect();
+        for (id, hindrance) in ids.iter().zip(hindrances) {
             let Some(it) = self.resources.get(id) else { continue };
-            let waits = matches!(it.state, State::Stopped | State::Gone) && it.op.is_none();
-            let reason = match waits && survey.intent(id) == Intent::Run {
-                true => self.hindrance(now, id, it, survey),
-                false => None,
+            let awaited = match hindrance.as_ref().and_then(|hindrance| hindrance.wait.as_ref()) {
+                Some(Wait::Local(other)) => self.resources.get(other).filter(|other| other.group != it.group),
+                Some(Wait::Absent(_)) => {
+                    self.index.await_any_change(&it.group);
+                    None
+                }
+                None => None,
             };
+            awaited.iter().for_each(|other| self.index.add_waiter(&other.spec.id, &it.group));
+            // A stop that waits for an ordinary stop is no news, and within a group the failed member is the news.
+            let is_news = |hindrance: &&Hindrance| !survey.must_stop(id) || (hindrance.is_lasting && awaited.is_some());
+            let reason = hindrance.as_ref().filter(is_news).map(|hindrance| hindrance.reason.clone());
+            let is_stalled = !self.graph.is_empty() && hindrance.is_some_and(|hindrance| hindrance.is_lasting);
+            let Some(it) = self.resources.get_mut(id) else { continue };
+            if core::mem::replace(&mut it.is_stalled, is_stalled) != is_stalled {
+                self.index.revisit_soon(&it.group);
+            }
             if reason != it.waiting {
-                changes.push((id.clone(), reason));
-            }
-        }
-        for (resource, reason) in changes {
-            if let Some(it) = self.resources.get_mut(&resource) {
                 it.waiting.clone_from(&reason);
+                out.push(ExecutorOutput::Waiting { resource: id.clone(), reason });
             }
-            out.push(ExecutorOutput::Waiting { resource, reason });
         }
     }
 
@@ -100,7 +123,8 @@ impl Executor {
         let Some(record) = &self.record else { return };
         let applied = self.applied();
         for id in ids {
-            let is_left_alone = self.is_left_alone(id);
+            let has_failed = self.resources.get(id).is_some_and(|it| it.ignored) && self.is_only_monitored(id);
+            let is_left_alone = self.is_left_alone(id) || has_failed;
             // What may still arrive is not said to be stopped.
             let is_awaited = matches!(self.half(id), Some(Half::Awaits(_) | Half::Takes(_)));
             let Some(it) = self.resources.get_mut(id) else { continue };

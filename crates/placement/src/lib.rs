@@ -32,6 +32,7 @@ pub use beyond::Beyond;
 pub use date::{Defaults, Field, Moment, When};
 pub use guess::{Assumed, assume};
 pub use model::*;
+pub use pairs::{After, Follows};
 pub use plan::Step;
 pub use present::{Before, Place, Present};
 pub use read::{Definition, definitions, read};

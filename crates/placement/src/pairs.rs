@@ -4,27 +4,35 @@ use crate::model::{Action, Kind, Name, Order, Parts, Role, Together};
 use crate::score::Score;
 
 /// One resource keeps to another, or away from it.
-pub(crate) struct Follows<'a> {
-    pub(crate) follower: &'a Name,
-    pub(crate) follower_role: Option<Role>,
-    pub(crate) leader: &'a Name,
-    pub(crate) leader_role: Option<Role>,
+pub struct Follows<'a> {
+    /// The dependent resource.
+    pub follower: &'a Name,
+    /// The role in which it is dependent; `None` for any.
+    pub follower_role: Option<Role>,
+    /// The resource that is placed first.
+    pub leader: &'a Name,
+    /// The role that is followed; `None` for any.
+    pub leader_role: Option<Role>,
 }
 
 /// One resource starts after another.
-pub(crate) struct After<'a> {
-    pub(crate) first: &'a Name,
-    pub(crate) action: Action,
-    pub(crate) then: &'a Name,
-    pub(crate) then_action: Action,
+pub struct After<'a> {
+    /// The resource that acts first.
+    pub first: &'a Name,
+    /// Its action.
+    pub action: Action,
+    /// The resource that waits.
+    pub then: &'a Name,
+    /// Its action.
+    pub then_action: Action,
     /// Others of its set will do as well.
-    pub(crate) is_choice: bool,
+    pub is_choice: bool,
 }
 
 impl Together {
     /// Who follows whom. Of a set each goes where the one before it is; a set goes where the next one is. Who keep apart
     /// do so each from each.
-    pub(crate) fn pairs(&self, mut found: impl FnMut(Follows<'_>)) {
+    pub fn pairs(&self, mut found: impl FnMut(Follows<'_>)) {
         let sets = match &self.parts {
             Parts::Pair((follower, follower_role), (leader, leader_role)) => {
                 let (follower_role, leader_role) = (*follower_role, *leader_role);
@@ -69,7 +77,7 @@ impl Order {
     }
 
     /// Who comes after whom.
-    pub(crate) fn pairs(&self, mut found: impl FnMut(After<'_>)) {
+    pub fn pairs(&self, mut found: impl FnMut(After<'_>)) {
         let sets = match &self.parts {
             Parts::Pair((first, action), (then, then_action)) => {
                 let action = action.unwrap_or(Action::Start);

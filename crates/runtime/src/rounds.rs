@@ -112,6 +112,7 @@ impl Rounds {
     pub(crate) fn begin(&self, done: &OpRequest, outcome: &OpOutcome) -> bool {
         let spec = &done.resource;
         let action = match (done.action, outcome) {
+            _ if done.options.explicit_monitors => return false,
             (OpAction::Start | OpAction::Probe | OpAction::Monitor, OpOutcome::Ok) => OpAction::Monitor,
             (OpAction::Stop, OpOutcome::Ok) | (OpAction::Probe, OpOutcome::NotRunning) => OpAction::Probe,
             _ => return false,

@@ -3,6 +3,7 @@
 mod by_rules;
 mod held;
 mod since;
+pub(crate) mod unmanaged;
 mod words;
 
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -11,6 +12,7 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use hearth_cib::{Entry, MemberState, Record, RequestedPlacement};
+use hearth_graph::Management;
 use hearth_types::{Admission, AutoFailback, GroupId, GroupSpec, NodeName, OpAction, ResourceId};
 
 use crate::verdict::{General, Obstacle, obstacle_by};
@@ -183,8 +185,10 @@ impl<'a> Planner<'a> {
     /// Why it is where it will be, and what it waits for.
     fn decide(&mut self, group: &GroupSpec, candidates: &[Candidate]) -> (String, Option<String>) {
         let current = self.record.assignments.get(&group.id).map(|assignment| assignment.node.clone());
-        if self.record.maintenance_of(&group.id).is_some() {
-            return self.leave_alone(group, current.as_ref());
+        match unmanaged::management(&self.record, self.view, group) {
+            Management::Managed => {}
+            Management::Unmanaged => return self.leave_alone(group, current.as_ref(), "is unmanaged"),
+            Management::Maintenance => return self.leave_alone(group, current.as_ref(), "is in maintenance"),
         }
         if let Some(it) = self.record.migration_of(&group.id).filter(|it| it.is_under_way()) {
             let way = format!("it moves from {} to {} while it runs", it.from, it.to);
@@ -253,9 +257,11 @@ impl<'a> Planner<'a> {
     }
 
     /// R-TAKE-10: whatever happens to it, it stays as it is; only a node that goes gives up what it has, to nobody.
-    fn leave_alone(&mut self, group: &GroupSpec, current: Option<&NodeName>) -> (String, Option<String>) {
-        let why = "is in maintenance";
-        let Some(node) = current else { return (format!("it {why}"), Some(format!("it {why}"))) };
+    fn leave_alone(&mut self, group: &GroupSpec, current: Option<&NodeName>, why: &str) -> (String, Option<String>) {
+        let Some(node) = current else {
+            let reason = if self.adopt(group) { self.reason_of(group) } else { format!("it {why}") };
+            return (reason, Some(format!("it {why}")));
+        };
         if !self.view.leaving.contains(node) {
             return (self.reason_of(group), Some(format!("it {why}")));
         }

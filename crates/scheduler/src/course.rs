@@ -1,6 +1,7 @@
 //! What a plan rests on, kept for the next one: so a plan costs what has changed, not what is there.
 
 use crate::choose::Planner;
+use crate::choose::unmanaged::is_in_maintenance;
 use crate::wanted::{Wish, Wishes, see_again, wishes};
 use crate::{Alive, Planned};
 use alloc::collections::BTreeSet;
@@ -58,6 +59,10 @@ impl Course {
         // A machine that the plan itself confirms clean is one more for every group.
         let confirms = record.nodes.values().any(|node| node.unclean.is_some() && node.probed);
         let (by, _) = self.by.as_ref().filter(|(_, there)| there == view && !confirms)?;
+        let has_switched = |node| is_in_maintenance(record, view, node) != is_in_maintenance(by, view, node);
+        if record.attributes != by.attributes && record.node_order.iter().any(has_switched) {
+            return None;
+        }
         // With such a failure everything leaves a node.
         record.concerned_since(by).filter(|groups| groups.is_empty() || !view.failing.has(OnFail::Standby))
     }

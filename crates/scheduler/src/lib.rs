@@ -50,6 +50,9 @@ pub struct Alive {
     /// What resources.crm wishes for the groups that it names, by the files of whoever plans.
     #[serde(skip)]
     pub rules: Rules,
+    /// The management modes, by the same files.
+    #[serde(skip)]
+    pub graph: hearth_graph::Graph,
     /// What follows when something fails while it runs, by the same files.
     #[serde(skip)]
     pub failing: FailurePolicy,

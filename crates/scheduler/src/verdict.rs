@@ -127,7 +127,7 @@ fn now(record: &Record, view: &Alive, name: &NodeName) -> Option<Obstacle> {
     if view.leaving.contains(name) {
         return leave_at_once(Cause::Leaving, "is shutting down");
     }
-    if record.maintenance.nodes.contains_key(name) {
+    if record.maintenance.nodes.contains_key(name) || crate::choose::unmanaged::is_in_maintenance(record, view, name) {
         return wait("is in maintenance");
     }
     if !node.probed {

@@ -358,6 +358,9 @@ impl<'a> Groups<'a> {
             let node = at.map(|_| name.clone());
             wishes.insert(self.on(unit, name), Wish { node, at, has_roles, ..Wish::default() });
         }
+        if unit.meta(&self.model.defaults).ordered == Some(true) {
+            self.start_one_by_one(unit, wishes);
+        }
         // Whoever has the right where it should be keeps it.
         let here = |right: &GroupId| self.node_of(right).filter(|at| place.promoted.contains(at));
         let kept: Vec<usize> = rights.iter().filter_map(here).collect();
@@ -379,6 +382,17 @@ impl<'a> Groups<'a> {
                 }
             }
             wishes.insert(right.clone(), wish);
+        }
+    }
+
+    /// Lets the instances of a clone start in the order of their nodes, and stop in reverse.
+    fn start_one_by_one(&self, unit: &Unit, wishes: &mut Wishes) {
+        let all = self.all(unit, false);
+        for (at, id) in all.iter().enumerate() {
+            let Some(wish) = wishes.get_mut(id) else { continue };
+            let after = |first: &GroupId| After { any: vec![first.clone()], is_strict: false, choice: None };
+            wish.after.extend(all[..at].iter().map(after));
+            wish.before.extend(all[at + 1..].iter().map(|later| (later.clone(), false)));
         }
     }
 

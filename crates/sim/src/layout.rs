@@ -315,6 +315,7 @@ impl Layout {
                 witnesses: self.witness.map(|node| self.names[node].clone()).into_iter().collect(),
             },
             rules: self.rules.clone(),
+            graph: hearth_config::Graph::compile(self.rules.model()),
             failing: self.failing.clone(),
             mounts: Default::default(),
             keys: Keys { signing: 1, keys: BTreeMap::new() },

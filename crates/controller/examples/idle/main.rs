@@ -290,6 +290,7 @@ fn config(local: usize, count: usize) -> Config {
         },
         resources: ResourceModel { groups: groups(count), auto_failback: AutoFailback::Off, witnesses: Vec::new() },
         rules: Default::default(),
+        graph: Default::default(),
         failing: Default::default(),
         mounts: Default::default(),
         keys: Keys { signing: 1, keys: BTreeMap::new() },

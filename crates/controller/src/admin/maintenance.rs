@@ -52,8 +52,9 @@ fn since(order: &Maintenance) -> String {
 }
 
 /// Behind the answer to why a group is where it is; empty: it is looked after.
-pub(crate) fn sentence(record: &Record, group: &GroupSpec) -> String {
-    order_over(record, &group.id).map_or_else(String::new, |(subject, order)| {
+pub(crate) fn sentence(cluster: &Cluster, record: &Record, group: &GroupSpec) -> String {
+    let by_file = || cluster.unmanaged(record, group).map(|it| format!(" {}", it.sentence())).unwrap_or_default();
+    order_over(record, &group.id).map_or_else(by_file, |(subject, order)| {
         let (since, way) = (since(order), way_out(&subject));
         format!(" It is in maintenance{since}: neither monitored nor recovered; {way} ends it.")
     })
@@ -78,16 +79,19 @@ impl Cluster {
     pub(crate) fn rests_any(&self) -> bool {
         let rests =
             |record: &Record| record.model.groups.iter().any(|group| record.maintenance_of(&group.id).is_some());
-        self.ledger.record().is_some_and(rests)
+        self.ledger.record().is_some_and(rests) || self.first_unmanaged().is_some_and(|it| !it.is_monitored)
     }
 
     pub(crate) fn rests_all(&self) -> bool {
-        self.ledger.record().is_some_and(Record::is_all_in_maintenance)
+        self.ledger.record().is_some_and(Record::is_all_in_maintenance) || self.has_maintenance_mode()
     }
 
     /// Why a group is left as it is, with the way out.
     pub(crate) fn refused_by_maintenance(&self, groups: &[GroupId]) -> Option<Reply> {
         let record = self.ledger.record()?;
+        if let Some(it) = groups.iter().find_map(|group| self.unmanaged(record, record.model.group(group)?)) {
+            return Some(refused(it.cause, Some(&format!("first {}", it.remedy)), false));
+        }
         let (group, subject) = groups.iter().find_map(|group| Some((group, order_over(record, group)?.0)))?;
         let reason = format!("{group} is in maintenance");
         Some(refused(reason, Some(&format!("first {}", way_out(&subject))), false))
@@ -126,7 +130,9 @@ impl Cluster {
         let failed = failed.map(|list| {
             format!("failed here before, so no other node starts it: {list}; `hearth clear` on another node ends that")
         });
-        rests.into_iter().chain(failed).collect()
+        let unmanaged = list(&|group| self.unmanaged(record, group).is_some() && !group.is_copy());
+        let unmanaged = unmanaged.map(|list| format!("unmanaged, so no other node will start it: {list}"));
+        rests.into_iter().chain(failed).chain(unmanaged).collect()
     }
 
     /// For status.
@@ -145,7 +151,13 @@ impl Cluster {
             let (subject, order) = orders(record).next()?;
             Some((subject, order, orders(record).count() - 1))
         });
-        let Some((subject, order, more)) = found else { return (health, text) };
+        let degraded = if health == "ok" { "degraded" } else { health };
+        let Some((subject, order, more)) = found else {
+            return match self.first_unmanaged() {
+                Some(unmanaged) => (degraded, format!("{text} {}", unmanaged.sentence())),
+                None => (health, text),
+            };
+        };
         let what = match (&subject, more) {
             (MaintenanceSubject::All, _) => "In maintenance".to_owned(),
             (named, 0) => format!("{named} is in maintenance"),
@@ -157,7 +169,7 @@ impl Cluster {
         let short = because.iter().find_map(|because| text.strip_suffix(because.as_str()));
         let text = short.map_or_else(|| text.clone(), |text| format!("{text}."));
         let text = format!("{text} {what}{since}, neither monitored nor recovered; {way} ends it.");
-        (if health == "ok" { "degraded" } else { health }, text)
+        (degraded, text)
     }
 
     /// What is meant, and what is said when it is done; else the answer, as where there is nothing to do.
@@ -202,6 +214,14 @@ impl Cluster {
             let wider = all.or_else(|| orders(record).map(|(subject, _)| subject).next()).unwrap_or(subject.clone());
             let reason = format!("{subject} is in maintenance because {wider} is");
             return Err(refused(reason, Some(&format!("{} ends it for all of {wider}", way_out(&wider))), false));
+        }
+        let is_meant = |group: &&GroupSpec| match &subject {
+            MaintenanceSubject::All => true,
+            MaintenanceSubject::Node(node) => record.assignments.get(&group.id).is_some_and(|it| it.node == *node),
+            MaintenanceSubject::Group(id) => group.id == *id,
+        };
+        if let Some(it) = record.model.groups.iter().filter(is_meant).find_map(|group| self.unmanaged(record, group)) {
+            return Err(refused(format!("{}, but not by this command", it.cause), Some(&it.remedy), false));
         }
         nothing(match subject {
             MaintenanceSubject::All => "Nothing to do: nothing is in maintenance.".to_owned(),

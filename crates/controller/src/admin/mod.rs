@@ -8,6 +8,7 @@ mod release;
 mod reload;
 pub(crate) mod rewrite;
 mod shutdown;
+mod unmanaged;
 
 use crate::Severity;
 use crate::cluster::{Cluster, Shutdown};

@@ -59,6 +59,13 @@ impl Cluster {
 }
 
 impl Rewriting {
+    /// Returns true while this node is writing a resources.crm that the cluster has agreed on.
+    pub(crate) fn is_writing(&self, cluster: &Cluster) -> bool {
+        let has_failed =
+            |digest: u64| self.tried.as_ref().is_some_and(|(tried, _, why)| *tried == digest && why.is_some());
+        cluster.newer_text().is_some_and(|written| !has_failed(written.digest))
+    }
+
     /// An order of somebody here begins, for another text in place of that of digest `before`.
     pub(crate) fn begin(
         &mut self,

@@ -287,7 +287,16 @@ impl Dc {
         let (leaving, without_disk) = (cluster.leaving.clone(), cluster.without_disk());
         let (rules, failing) = (cluster.config.rules.clone(), cluster.config.failing.clone());
         let (quarantined, foreign) = (self.quarantined(cluster), cluster.foreign_addresses());
-        Alive { alive, leaving, without_disk, quarantined, foreign, rules, failing }
+        Alive {
+            alive,
+            leaving,
+            without_disk,
+            quarantined,
+            foreign,
+            rules,
+            graph: cluster.config.graph.clone(),
+            failing,
+        }
     }
 }
 

@@ -126,6 +126,7 @@ impl Dc {
         let Some(record) = cluster.record_with_pending().filter(|record| is_large(record)) else { return };
         if let Some((_, alive, _)) = self.planned.as_mut() {
             (alive.rules, alive.failing) = (cluster.config.rules.clone(), cluster.config.failing.clone());
+            alive.graph = cluster.config.graph.clone();
             self.plans.course.follow(record, alive);
         }
     }

@@ -238,7 +238,11 @@ impl Fencing {
         peer: &NodeName,
     ) -> String {
         if self.rests_for(cluster, requests, peer) {
-            return format!("{peer} is lost, and is fenced when the maintenance ends: `hearth maintenance off`");
+            let remedy = match cluster.has_maintenance_mode() {
+                true => "remove maintenance-mode=true from resources.crm, then `hearth reload`",
+                false => "`hearth maintenance off`",
+            };
+            return format!("{peer} is lost, and is fenced when the maintenance ends: {remedy}");
         }
         // The peer is fenced only if it is off, so there is no turn to wait for.
         let delay = match self.asks_to_start_alone(cluster, lease) {

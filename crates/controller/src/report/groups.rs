@@ -203,7 +203,7 @@ impl View<'_> {
                     format!("{} {is_state}: {why}.", group.id)
                 }
             };
-        let answer = answer + &forced_stops(record, group) + &maintenance::sentence(record, group);
+        let answer = answer + &forced_stops(record, group) + &maintenance::sentence(self.cluster, record, group);
         let mut nodes = Vec::new();
         if let Some(assignment) = assignment {
             let reason = reason_now(Some(assignment), placement);

@@ -17,8 +17,8 @@ use crate::{Output, Severity};
 use hearth_cib::{ATTRIBUTES_FROM, Record, ResourceState};
 use hearth_executor::LocalState;
 use hearth_types::{
-    Incarnation, NodeName, OpAction, OpId, OpOutcome, OpRequest, OpResult, OpTimeouts, ResourceId, ResourceSpec,
-    Timestamp, copy_name, plain_name, promoted_name,
+    Incarnation, NodeName, OpAction, OpId, OpOptions, OpOutcome, OpRequest, OpResult, OpTimeouts, ResourceId,
+    ResourceSpec, Timestamp, copy_name, plain_name, promoted_name,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -346,16 +346,20 @@ impl Resources {
         resource.args.extend(notice.words.iter().cloned());
         resource.args.push(format!("CRM_meta_notify_type={kind}"));
         resource.args.push(format!("CRM_meta_notify_operation={}", notice.operation));
+        let operations = cluster.config.graph.operations(spec);
+        let settings = operations.and_then(|operations| operations.of(OpAction::Notify));
+        let variables = operations.map(|operations| operations.variables(settings)).unwrap_or_default();
+        let timeout = resource.timeouts.notify.or(settings.and_then(|settings| settings.timeout));
         self.notices.number += 1;
         let op = OpId(FIRST + self.notices.number);
         fx.out.push(Output::StartOp(OpRequest {
             id: op,
             action: OpAction::Notify,
-            timeout: resource.timeouts.notify.unwrap_or(OpTimeouts::default().monitor),
+            timeout: timeout.unwrap_or(OpTimeouts::default().monitor),
             resource: Arc::new(resource),
             lifetime: None,
             not_after: None,
-            options: Default::default(),
+            options: OpOptions { variables, ..OpOptions::default() },
         }));
         self.notices.here.push((op, from.clone(), notice));
     }

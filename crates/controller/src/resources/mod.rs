@@ -152,6 +152,8 @@ impl Effects {
             NoteKind::StopFailed => (Severity::Error, "stop-failed"),
             NoteKind::MonitorFailed => (Severity::Error, "monitor-failed"),
             NoteKind::StartCancelled => (Severity::Warning, "start-cancelled"),
+            NoteKind::Reloaded => (Severity::Info, "resource-reloaded"),
+            NoteKind::ReloadFailed => (Severity::Warning, "resource-reload-failed"),
             NoteKind::Sent => (Severity::Info, "resource-sent"),
             NoteKind::MigrationFailed => (Severity::Error, "migration-failed"),
             NoteKind::AddressDisturbed => (Severity::Warning, "address-disturbed"),

@@ -48,10 +48,11 @@ pub fn resource(id: &str) -> ResourceSpec {
     }
 }
 
-/// What makes `db@a` a copy that hears of the others, and `db:promoted` the right to be promoted.
+/// What makes `db@a` a copy that hears of the others, `disk@a` one that does not, and `db:promoted` the right to be promoted.
 fn marks(id: &str) -> Vec<String> {
-    let mark = if id.contains('@') { "CRM_meta_notify=true" } else { "CRM_meta_role=Promoted" };
-    let is_marked = id.contains('@') || id.ends_with(":promoted");
+    let copy = if id.starts_with("db") { "CRM_meta_notify=true" } else { "CRM_meta_notify=false" };
+    let mark = if id.contains('@') { copy } else { "CRM_meta_role=Promoted" };
+    let is_marked = id.contains('@') || id.contains(":promoted");
     is_marked.then(|| mark.to_owned()).into_iter().collect()
 }
 
@@ -67,6 +68,17 @@ pub fn model(groups: &[&str]) -> ResourceModel {
         auto_failback: AutoFailback::Off,
         witnesses: Vec::new(),
     }
+}
+
+/// Compiles crm text. A primitive is defined for each of the usual names that the text does not define itself.
+pub fn graph(text: &str) -> hearth_graph::Graph {
+    let is_missing = |name: &&str| !text.contains(&format!("primitive {name} "));
+    let names = ["one", "two", "three", "disk", "app", "10.0.0.1"].into_iter().filter(is_missing);
+    let primitives: String = names.map(|name| format!("primitive {name} Dummy\n")).collect();
+    let (model, complaints) = hearth_placement::read(&(primitives + text));
+    let errors: Vec<_> = complaints.iter().filter(|it| it.level == hearth_placement::Level::Error).collect();
+    assert!(errors.is_empty(), "{errors:?}");
+    hearth_graph::Graph::compile(&model)
 }
 
 pub struct World {
@@ -248,6 +260,34 @@ impl World {
     pub fn rights(&mut self, rights: Rights) {
         self.rights = rights;
         self.handle(ExecutorInput::Rights(rights));
+    }
+
+    /// Gives the executor the graph of this crm text, as the files that match the record.
+    pub fn graph(&mut self, text: &str) {
+        self.handle(ExecutorInput::Graph { graph: graph(text), digest: self.record.digest });
+    }
+
+    /// Lets everything under way end, lets `span` pass with all that it brings, and returns the actions since the last call.
+    pub fn actions(&mut self, span: Duration) -> Vec<String> {
+        let until = self.now + span;
+        self.run();
+        while self.executor.next_deadline().is_some_and(|(at, _)| at <= until) {
+            self.next();
+            self.run();
+        }
+        self.now = until;
+        let history = std::mem::take(&mut self.history);
+        history.into_iter().filter(|it| !it.starts_with("monitor") && !it.starts_with("probe")).collect()
+    }
+
+    /// Lets time pass until the resource is monitored, and fails that monitor.
+    pub fn fail_monitor(&mut self, id: &str) {
+        let monitor = format!("monitor {id}");
+        while !self.under_way().contains(&monitor) {
+            self.run();
+            assert!(self.next(), "{id} is not monitored");
+        }
+        self.fail(&monitor);
     }
 
     pub fn stop_all_on_loss(&mut self) {

@@ -1,0 +1,58 @@
+//! The relation between a clone instance on this node and the rights to be promoted.
+
+use alloc::vec::Vec;
+use hearth_types::{OnFail, OpOutcome, ResourceId, copy_name, plain_name, promoted_name};
+
+use crate::Executor;
+use crate::local::{Local, State, Why};
+
+impl Executor {
+    /// The rights to be promoted of a resource.
+    pub(crate) fn rights(&self, name: &str) -> Vec<ResourceId> {
+        // One that was removed by lowering `promoted-max` may outlast another one with a lower number.
+        let first = ResourceId::from(promoted_name(name, 0));
+        let named = self.resources.range(&first..).take_while(|(id, _)| id.as_str().starts_with(first.as_str()));
+        named.filter(|(id, _)| plain_name(id.as_str()) == (name, true)).map(|(id, _)| id.clone()).collect()
+    }
+
+    /// Returns the rights to be promoted that belong to a local clone instance, or to the same clone as a right.
+    pub(crate) fn roles_of(&self, it: &Local) -> impl Iterator<Item = &Local> {
+        let is_local = it.spec.is_copy() && !it.spec.is_copy_of_another(self.local.as_str());
+        let rights = if is_local { self.rights(plain_name(it.spec.id.as_str()).0) } else { Vec::new() };
+        rights.into_iter().filter_map(|id| self.resources.get(&id))
+    }
+
+    /// Returns the local clone instance that a right promotes.
+    pub(crate) fn copy_of_role(&self, it: &Local) -> Option<&Local> {
+        let name = || copy_name(plain_name(it.spec.id.as_str()).0, self.local.as_str()).into();
+        it.spec.is_right().then(|| self.resources.get(&name())).flatten()
+    }
+
+    /// Returns true if another right stands for the promoted role on this node.
+    ///
+    /// With `promoted-max` above 1, the probes of all rights ask the same agent and get the same answer. If each took it for
+    /// its own, the unassigned ones would demote the instance.
+    pub(crate) fn is_spare_role(&self, id: &ResourceId) -> bool {
+        let Some(it) = self.resources.get(id).filter(|it| it.spec.is_right()) else { return false };
+        let rank = |role: &&Local| {
+            let id = &role.spec.id;
+            let is_flagged = self.record.as_ref().is_some_and(|record| record.flag(id, &self.local).is_some());
+            let is_active = role.holds() || role.is_changing();
+            core::cmp::Reverse((is_active, self.wanted(id), self.adoptable.contains_key(id), is_flagged))
+        };
+        self.roles_of(it).min_by_key(rank).is_some_and(|best| best.spec.id != *id)
+    }
+
+    /// Restarts a clone instance whose promoted role has failed, unless `on-fail=demote` asks for less.
+    pub(crate) fn fail_copy_of_role(&mut self, id: &ResourceId, outcome: &OpOutcome) {
+        let Some(role) = self.resources.get(id).filter(|it| it.state == State::Dirty(Why::Failed)) else { return };
+        let only_demotes = role.operations.recovers_by_demotion && *outcome != OpOutcome::NotRunning;
+        if only_demotes || self.failing.on_fail(id) != OnFail::Restart || self.graph.edges(&role.spec).is_none() {
+            return;
+        }
+        let copy = self.copy_of_role(role).map(|copy| copy.spec.id.clone());
+        if let Some(it) = copy.and_then(|id| self.resources.get_mut(&id)).filter(|it| it.state == State::Running) {
+            it.state = State::Dirty(Why::Failed);
+        }
+    }
+}
