@@ -7,7 +7,8 @@
 //! Out: one [`hearth_types::OpResult`], always, and within a known bound of its timeout.
 //!
 //! Invariants:
-//! * No operation holds up another one; none waits without a deadline (R-TAKE-8).
+//! * Calls of a script for one resource never overlap. No operation holds up another resource, and none waits without a
+//!   deadline (R-TAKE-8).
 //! * A stop is reported as done only when the agent, or a status after all stages, said so (R-TAKE-8).
 //! * Nothing here signals pid 1, this process, its parents, or anything because a path led to the root file system.
 //! * What a start leaves running outlives this process (R-LEAVE-2).
@@ -26,6 +27,7 @@ mod lives;
 pub mod manual;
 mod operation;
 pub mod process;
+mod queue;
 mod reason;
 pub mod runner;
 pub mod script;

@@ -20,6 +20,8 @@ struct Parameter {
     obsoletes: Option<String>,
     /// Whether another one stands for it.
     deprecated: bool,
+    reloadable: bool,
+    unique: bool,
 }
 
 /// What is known of an agent. A section that is missing says nothing: neither that something exists nor that it does not.
@@ -27,6 +29,8 @@ struct Parameter {
 pub struct Manual {
     parameters: Vec<Parameter>,
     actions: Vec<String>,
+    /// The major and minor version of the OCF standard that the agent declares; zero if it declares none.
+    ocf_version: (u32, u32),
     /// How long an action may take.
     times: Vec<(String, Duration)>,
     /// A machine is told `on` whenever it joins: what `off` takes away is a right of it, not its power.
@@ -56,7 +60,7 @@ impl Manual {
             }
         };
         let named = |tag: &'static str| document.descendants().filter(move |node| node.has_tag_name(tag));
-        let mut manual = Manual::default();
+        let mut manual = Manual { ocf_version: ocf_version(whole).unwrap_or_default(), ..Manual::default() };
         for node in named("parameter") {
             let Some(name) = node.attribute("name") else { continue };
             let content = node.children().find(|child| child.has_tag_name("content"));
@@ -66,6 +70,8 @@ impl Manual {
                 default: content.and_then(|content| content.attribute("default")).map(str::to_owned),
                 obsoletes: node.attribute("obsoletes").map(str::to_owned),
                 deprecated: says(node, "deprecated"),
+                reloadable: says(node, "reloadable"),
+                unique: says(node, "unique"),
             });
         }
         for node in named("action") {
@@ -83,6 +89,20 @@ impl Manual {
     /// Whether it knows that action; also if it names none at all.
     pub fn knows(&self, action: &str) -> bool {
         self.actions.is_empty() || self.actions.iter().any(|known| known == action)
+    }
+
+    /// Returns the action that applies the `changed` parameters without a restart, if there is one for all of them.
+    ///
+    /// Since OCF 1.1 this is `reload-agent`, for parameters that are marked `reloadable`. Before, it is `reload`, for those that
+    /// are not marked `unique`. A parameter that the agent does not declare needs a restart.
+    pub fn reload_action(&self, changed: &[String]) -> Option<&'static str> {
+        let is_legacy = self.ocf_version < (1, 1);
+        let action = if is_legacy { "reload" } else { "reload-agent" };
+        let is_reloadable = |name: &String| {
+            let declared = self.parameters.iter().find(|parameter| parameter.name == *name);
+            declared.is_some_and(|parameter| if is_legacy { !parameter.unique } else { parameter.reloadable })
+        };
+        (self.actions.iter().any(|known| known == action) && changed.iter().all(is_reloadable)).then_some(action)
     }
 
     /// Whether a machine has to be told `on` when it joins.
@@ -152,6 +172,13 @@ impl Manual {
         let missing = self.parameters.iter().filter(missing);
         strange.chain(missing.map(|parameter| format!("it demands `{}`", parameter.name))).collect()
     }
+}
+
+/// Reads the element `version`. It works on the text, because the repair of malformed meta-data drops that element.
+fn ocf_version(text: &str) -> Option<(u32, u32)> {
+    let (version, _) = text.split_once("<version>")?.1.split_once('<')?;
+    let mut numbers = version.trim().split('.').map(|number| number.parse().ok());
+    Some((numbers.next()??, numbers.next().flatten().unwrap_or(0)))
 }
 
 fn says(node: Node<'_, '_>, attribute: &str) -> bool {

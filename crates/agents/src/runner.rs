@@ -5,6 +5,7 @@ use crate::cancel::Cancel;
 use crate::check;
 use crate::filesystem;
 use crate::lives::{Lives, Told};
+use crate::queue::Queue;
 use crate::script::{self, Scripts};
 use hearth_types::{
     AddressSpec, AgentClass, MountPolicy, OpAction, OpOutcome, OpRequest, OpResult, ResourceKind, ResourceModel,
@@ -65,24 +66,34 @@ impl Agents {
     /// Does one operation. Always returns: at `request.timeout`, plus for a script that must be ended its grace, plus for
     /// a stop the stages of R-TAKE-8 ([`script::LONGEST_AFTERMATH`]).
     ///
-    /// A start whose `not_after` is past does nothing and fails (R-LEASE-5). Any number may run side by side; a resource
-    /// must have one at a time. Needs a tokio runtime with time, I/O and signals.
-    pub async fn run(&self, request: OpRequest, mut cancel: Cancel) -> OpResult {
+    /// A start whose `not_after` is past does nothing and fails (R-LEASE-5). Any number may run side by side. Those of one
+    /// script resource wait for each other, and the wait counts neither towards the timeout nor in [`OpResult::took`]; other
+    /// resources must have one at a time. Needs a tokio runtime with time, I/O and signals.
+    pub async fn run(&self, request: OpRequest, cancel: Cancel) -> OpResult {
+        if request.resource.kind != ResourceKind::Script {
+            return self.run_now(&request, cancel).await;
+        }
+        let queue = Queue::of(&self.scripts, &request);
+        let result = queue.run(request.action, &cancel, |cancel| self.run_now(&request, cancel)).await;
+        result.unwrap_or(OpResult { id: request.id, outcome: OpOutcome::Cancelled, took: Duration::ZERO, remark: None })
+    }
+
+    async fn run_now(&self, request: &OpRequest, mut cancel: Cancel) -> OpResult {
         let began = Instant::now();
         let mut remark = None;
         let lives = self.lives.as_ref().filter(|_| balancer(&request.resource).is_none());
         if let Some(lives) = lives {
-            lives.before(&request);
+            lives.before(request);
         }
-        let is_sure = lives.is_some_and(|lives| lives.vouch(&request));
-        let outcome = match late(&request) {
+        let is_sure = lives.is_some_and(|lives| lives.vouch(request));
+        let outcome = match late(request) {
             Some(outcome) => outcome,
             None if cancel.is_cancelled() => OpOutcome::Cancelled,
             None if is_sure => OpOutcome::Ok,
-            None => self.carry_out(&request, &mut cancel, &mut remark).await,
+            None => self.carry_out(request, &mut cancel, &mut remark).await,
         };
         if let Some(lives) = lives.filter(|_| !is_sure) {
-            lives.after(&request, &outcome, &self.scripts);
+            lives.after(request, &outcome, &self.scripts);
         }
         OpResult { id: request.id, outcome, took: began.elapsed(), remark }
     }
@@ -110,6 +121,9 @@ impl Agents {
         if matches!(request.action, OpAction::MigrateTo | OpAction::MigrateFrom) && !is_agent() {
             let message = format!("{} cannot move while it runs", request.resource.agent_of_class());
             return OpOutcome::Failed { code: None, message };
+        }
+        if request.action == OpAction::Reload && !script::is_run_by_ocf_agent(&request.resource) {
+            return script::cannot_reload(&request.resource);
         }
         if let ResourceKind::Filesystem { directory, .. } = &request.resource.kind
             && matches!(request.action, OpAction::Probe | OpAction::Start)
@@ -143,7 +157,7 @@ impl Agents {
 }
 
 /// Who keeps that resource, if it is virtual servers.
-fn balancer(resource: &ResourceSpec) -> Option<&'static dyn BalanceOps> {
+pub(crate) fn balancer(resource: &ResourceSpec) -> Option<&'static dyn BalanceOps> {
     balance::keeper().filter(|keeper| resource.kind == ResourceKind::Script && keeper.is_one(resource))
 }
 

@@ -109,5 +109,7 @@ pub(crate) fn scripts(config: &Config, folders: &Folders) -> Scripts {
             logging.facility.as_deref(),
         );
     let tools = tools::folder(&folders.run).map(|folder| (folder, folders.run.join("control")));
-    Scripts { tools, ..scripts }
+    let before = || config.cluster.nodes.iter().take_while(|node| **node != config.cluster.local);
+    let clone_number = before().filter(|node| !config.resources.witnesses.contains(node)).count();
+    Scripts { tools, node_id: before().count() + 1, clone_number, ..scripts }
 }

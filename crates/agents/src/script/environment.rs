@@ -8,6 +8,9 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+/// The shell for `SHELL`. The library of resource-agents passes bash syntax to it when an agent calls `crm_mon`.
+const BASH: &str = "/bin/bash";
+
 /// Where scripts lie and what all of them are told.
 #[derive(Clone, Debug)]
 pub struct Scripts {
@@ -21,6 +24,10 @@ pub struct Scripts {
     pub ocf_root: PathBuf,
     /// This machine's name: HA_CURHOST.
     pub node: NodeName,
+    /// This node's position among the nodes of ha.cf, from 1, as `crm_node -i` prints it.
+    pub node_id: usize,
+    /// The number of this node's clone instances, from 0.
+    pub clone_number: usize,
     /// A folder that is there while systemd runs this machine.
     pub systemd: PathBuf,
     /// Where programs lie by which OCF agents speak with the cluster, and the socket that these ask; none: there are none.
@@ -38,7 +45,8 @@ impl Scripts {
         let systemd = PathBuf::from("/run/systemd/system");
         let ocf_root = PathBuf::from("/usr/lib/ocf");
         let env = BTreeMap::new();
-        Scripts { ha_dir: ha_dir.into(), resource_dirs, init_dirs, ocf_root, node, systemd, tools: None, env }
+        let (ha_dir, node_id, clone_number) = (ha_dir.into(), 1, 0);
+        Scripts { ha_dir, resource_dirs, init_dirs, ocf_root, node, node_id, clone_number, systemd, tools: None, env }
     }
 
     /// What ha.cf says about `env`, each as HA_NAME.
@@ -107,6 +115,9 @@ impl Scripts {
 
     pub(super) fn environment(&self, id: &ResourceId, found: &Found) -> Vec<(OsString, OsString)> {
         let mut all = BTreeMap::from([("HA_RESOURCEDIR".to_owned(), found.directory.clone().into())]);
+        if found.manner == Manner::Ocf && Path::new(BASH).exists() {
+            all.insert("SHELL".to_owned(), BASH.into());
+        }
         all.extend(self.surroundings());
         if let Some((folder, socket)) = self.tools.as_ref().filter(|_| found.manner == Manner::Ocf) {
             // Agents call them by their full names below that folder, or by their names alone.

@@ -7,6 +7,7 @@ mod environment;
 mod find;
 mod hold;
 mod ocf;
+mod reload;
 mod role;
 mod service;
 mod start;
@@ -22,6 +23,8 @@ pub use find::{Found, Manner};
 pub use hold::RELEASED_UNITS;
 pub(crate) use hold::hold_mount;
 pub use ocf::manual;
+pub use reload::reload_action;
+pub(crate) use reload::{cannot_reload, is_run_by_ocf_agent};
 pub use stop::LONGEST_AFTERMATH;
 
 use crate::cancel::Cancel;
@@ -40,6 +43,8 @@ use std::time::{Duration, Instant};
 const GRACE: Duration = Duration::from_secs(3);
 /// Exit code that OCF gives to "not installed"; the nearest for a script that is not there.
 const NOT_INSTALLED: i32 = 5;
+/// The OCF exit code for parameters that are invalid on this node.
+const INVALID_PARAMETERS: i32 = 2;
 
 /// How often a status is repeated because systemd changed the unit while the script was running.
 const STATUS_ATTEMPTS: u32 = 3;
@@ -132,12 +137,10 @@ async fn dispatch(
     let longer = ocf::patient(scripts, request, &found).await;
     let request = longer.as_ref().unwrap_or(request);
     if let Some(copy) = role::copy_of(request, &scripts.node) {
-        let _turn = role::turn(&copy.resource, copy.action, cancel).await;
         let kin = scripts.kin(&copy.resource.id);
         let call = Call { scripts, request: &copy, found, kin, doubt: None, service: None };
-        return call.verify_not_installed(role::run(&call, cancel, remark).await).await;
+        return call.mask_probe_failure(role::run(&call, cancel, remark).await).await;
     }
-    let _turn = role::turn(resource, request.action, cancel).await;
     let service = Service::of_script(scripts, &found, request.timeout, cancel);
     let mut call = Call { scripts, request, found, kin, doubt: None, service };
     call.doubt = Doubt::of(&call)?;
@@ -149,7 +152,7 @@ async fn dispatch(
         OpAction::Notify => Ok(call.notify(cancel).await),
         OpAction::MigrateTo => Ok(call.ask("migrate_to", cancel).await),
         OpAction::MigrateFrom => Ok(call.ask("migrate_from", cancel).await),
-        OpAction::Reload => Ok(OpOutcome::Failed { code: Some(3), message: "the agent cannot reload".to_owned() }),
+        OpAction::Reload => Ok(reload::run(&call, cancel).await),
     }
 }
 
@@ -187,7 +190,7 @@ impl Call<'_> {
         let invocation = Invocation { program: self.found.path.clone(), args, env, stdin: None, timeout, grace: GRACE };
         let finished = match action {
             // Some agents start the service anew to change its role.
-            "start" | "promote" | "demote" | "notify" | "migrate_from" => {
+            "start" | "promote" | "demote" | "notify" | "migrate_from" | "reload" | "reload-agent" => {
                 process::run_service(&invocation, &self.kin, cancel.clone()).await
             }
             _ => process::run(&invocation, cancel.clone()).await,
@@ -237,7 +240,7 @@ impl Call<'_> {
     async fn probe(&self, cancel: &Cancel) -> io::Result<OpOutcome> {
         let outcome = match self.doubt {
             Some(doubt) => self.seen(doubt).await?,
-            None => self.verify_not_installed(self.probe_status(cancel).await?).await?,
+            None => self.mask_probe_failure(self.probe_status(cancel).await?).await?,
         };
         let is_answer = matches!(outcome, OpOutcome::Ok | OpOutcome::NotRunning);
         let Some(service) = self.service.as_ref().filter(|_| is_answer) else { return Ok(outcome) };
@@ -275,12 +278,19 @@ impl Call<'_> {
         Ok(if unproven || self.is_masked().await? { OpOutcome::NotRunning } else { OpOutcome::Ok })
     }
 
-    /// Removes the code "not installed" from a probe's outcome if the resource has processes, because that code counts as stopped.
-    async fn verify_not_installed(&self, outcome: OpOutcome) -> io::Result<OpOutcome> {
+    /// Turns a probe that failed because the resource cannot run on this node into "stopped", unless the resource has processes.
+    async fn mask_probe_failure(&self, outcome: OpOutcome) -> io::Result<OpOutcome> {
         let is_probe = self.request.action == OpAction::Probe;
+        let cannot_run_here =
+            |code| code == NOT_INSTALLED || (code == INVALID_PARAMETERS && self.found.manner == Manner::Ocf);
         Ok(match outcome {
-            OpOutcome::Failed { code: Some(NOT_INSTALLED), message } if is_probe && self.is_there().await? => {
-                OpOutcome::Failed { code: None, message: format!("{message}; the service is still running") }
+            OpOutcome::Failed { code: Some(code), message } if is_probe && cannot_run_here(code) => {
+                if self.is_there().await? {
+                    OpOutcome::Failed { code: None, message: format!("{message}; the service is still running") }
+                } else {
+                    tracing::debug!(resource = %self.request.resource.id, "counts as stopped: {message}");
+                    OpOutcome::NotRunning
+                }
             }
             outcome => outcome,
         })

@@ -25,6 +25,8 @@ const MANUAL: Duration = Duration::from_secs(10);
 const FEATURES: &str = "3.16.1";
 /// How what an agent is told of other copies begins; a look is told nothing of them.
 const OTHERS: &str = "CRM_meta_notify_";
+/// The prefix of the argument that names the role.
+const ROLE: &str = "CRM_meta_role=";
 /// A parameter that is none of the agent: how deep its monitor looks.
 const LEVEL: &str = "OCF_CHECK_LEVEL";
 
@@ -77,12 +79,18 @@ pub(super) fn told(call: &Call<'_>, action: &str, timeout: Duration) -> Vec<(OsS
         ("OCF_RESKEY_crm_feature_set".into(), FEATURES.to_owned()),
         ("OCF_RESKEY_CRM_meta_name".into(), call.word_for(action).to_owned()),
         ("OCF_RESKEY_CRM_meta_on_node".into(), call.scripts.node.to_string()),
+        ("OCF_RESKEY_CRM_meta_on_node_uuid".into(), call.scripts.node_id.to_string()),
+        ("OCF_EXIT_REASON_PREFIX".into(), REASON.to_owned()),
         ("OCF_RESKEY_CRM_meta_timeout".into(), timeout.as_millis().to_string()),
         // 0 tells an agent that this is the first look, where nothing needs to be installed.
         ("OCF_RESKEY_CRM_meta_interval".into(), interval.as_millis().to_string()),
     ]);
     let looks = action == "status";
-    let is_said = |arg: &&String| !(looks && arg.starts_with(OTHERS));
+    if resource.is_right() {
+        all.insert("OCF_RESKEY_CRM_meta_clone".into(), call.scripts.clone_number.to_string());
+    }
+    // The role is an attribute of a recurring monitor. A probe or a promotion must not claim that the instance is promoted.
+    let is_said = |arg: &&String| !(looks && arg.starts_with(OTHERS)) && (is_repeated || !arg.starts_with(ROLE));
     for (name, value) in resource.args.iter().filter(is_said).filter_map(|arg| arg.split_once('=')) {
         if name == LEVEL && is_repeated {
             all.insert(LEVEL.into(), value.to_owned());
@@ -116,6 +124,8 @@ fn instance(id: &str, kind: &str) -> String {
 pub(super) async fn patient(scripts: &Scripts, request: &OpRequest, found: &Found) -> Option<OpRequest> {
     let usual = OpTimeouts::default();
     let (usual, action) = match request.action {
+        OpAction::Start if request.resource.is_right() => (usual.start, "promote"),
+        OpAction::Stop if request.resource.is_right() => (usual.stop, "demote"),
         OpAction::Start => (usual.start, "start"),
         OpAction::Stop => (usual.stop, "stop"),
         OpAction::Probe | OpAction::Monitor => (usual.monitor, "monitor"),
@@ -127,7 +137,14 @@ pub(super) async fn patient(scripts: &Scripts, request: &OpRequest, found: &Foun
     if found.manner != Manner::Ocf || request.timeout != usual {
         return None;
     }
-    let asked = known(scripts, &found.path).await?.time_for(action)?;
+    let manual = known(scripts, &found.path).await?;
+    // Some agents restart the service to change its role or to reload it.
+    let fallback = match action {
+        "promote" | "reload-agent" => manual.time_for("start"),
+        "demote" => manual.time_for("stop"),
+        _ => None,
+    };
+    let asked = manual.time_for(action).max(fallback)?;
     (asked > usual).then(|| OpRequest { timeout: asked, ..request.clone() })
 }
 
@@ -135,7 +152,7 @@ pub(super) async fn patient(scripts: &Scripts, request: &OpRequest, found: &Foun
 type Known = BTreeMap<PathBuf, (SystemTime, Option<Arc<Manual>>)>;
 
 /// The same as [`manual`], asked once for each state of the file.
-async fn known(scripts: &Scripts, path: &Path) -> Option<Arc<Manual>> {
+pub(super) async fn known(scripts: &Scripts, path: &Path) -> Option<Arc<Manual>> {
     static KNOWN: Mutex<Known> = Mutex::new(BTreeMap::new());
     let changed = fs::metadata(path).and_then(|facts| facts.modified()).ok()?;
     let known = || KNOWN.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,14 +1,12 @@
 //! The right to be the promoted copy of an OCF agent (R-TAKE-3): `promote` takes it, `demote` gives it back, and the monitor
 //! says who has it.
 
-use super::{Call, stop, unknown};
+use super::{Call, reload, stop, unknown};
 use crate::cancel::Cancel;
 use crate::process::Ending;
 use hearth_types::{NodeName, OpAction, OpOutcome, OpRequest, ResourceSpec, copy_name, plain_name};
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 
 /// How soon a monitor is asked again that does not say yet what was done.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -33,52 +31,9 @@ pub(super) fn copy_of(request: &OpRequest, node: &NodeName) -> Option<OpRequest>
     Some(OpRequest { resource: Arc::new(copy), ..request.clone() })
 }
 
-/// Looks at one copy that may be under way at once: its own, and that of the right to be promoted, each more than once.
-const LOOKS: u32 = 64;
-
-/// Who changes a copy, and who looks at it.
-#[derive(Clone)]
-struct Turns {
-    changes: Arc<tokio::sync::Mutex<()>>,
-    looks: Arc<Semaphore>,
-}
-
-/// Lasts as long as an operation does.
-pub(super) type Turn = (Option<OwnedMutexGuard<()>>, Option<OwnedSemaphorePermit>);
-
-/// Lets one after the other change a copy: what starts and stops it, what promotes and demotes it, and what it hears of the
-/// others. Agents do not expect two of that at once; and who looks for what a copy has left running must not find another look.
-///
-/// No look begins meanwhile: an agent that hears of a new primary cuts connections, and a monitor would call that a failure. What
-/// it hears also waits for looks that have begun. Stops and demotions do not: a copy that hangs must be stopped in time.
-pub(super) async fn turn(resource: &ResourceSpec, action: OpAction, cancel: &mut Cancel) -> Turn {
-    static TURNS: Mutex<BTreeMap<String, Turns>> = Mutex::new(BTreeMap::new());
-    if !resource.is_copy() {
-        return (None, None);
-    }
-    let Turns { changes, looks } = {
-        let mut turns = TURNS.lock().unwrap_or_else(PoisonError::into_inner);
-        let new = || Turns { changes: Arc::default(), looks: Arc::new(Semaphore::new(LOOKS as usize)) };
-        turns.entry(resource.id.to_string()).or_insert_with(new).clone()
-    };
-    let wanted = match action {
-        OpAction::Monitor => 1,
-        OpAction::Notify => LOOKS,
-        _ => return (Some(changes.lock_owned().await), None),
-    };
-    let taken = async {
-        let change = changes.lock_owned().await;
-        let looks = looks.acquire_many_owned(wanted).await.ok();
-        (Some(change).filter(|_| action == OpAction::Notify), looks)
-    };
-    tokio::select! {
-        turn = taken => turn,
-        () = cancel.cancelled() => (None, None),
-    }
-}
-
 /// Does one operation on the right. `call` is for the copy.
 pub(super) async fn run(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<String>) -> OpOutcome {
+    let changed = &call.request.options.changed;
     match call.request.action {
         OpAction::Probe => match role(call, call.request.timeout, cancel).await {
             Ok(Role::Promoted) => OpOutcome::Ok,
@@ -93,6 +48,11 @@ pub(super) async fn run(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<St
         },
         OpAction::Start => promote(call, cancel).await,
         OpAction::Stop => demote(call, cancel, remark).await,
+        // The instance's own reload calls the agent.
+        OpAction::Reload => match reload::reload_action(call.scripts, &call.request.resource, changed).await {
+            Some(_) => OpOutcome::Ok,
+            None => reload::cannot_reload(&call.request.resource),
+        },
         _ => OpOutcome::Ok,
     }
 }

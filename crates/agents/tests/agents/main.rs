@@ -14,6 +14,8 @@ mod fence;
 mod filesystem;
 mod mount_guards;
 mod ocf;
+mod queue;
+mod reload;
 mod scripts;
 mod services;
 mod shipped;

@@ -46,6 +46,8 @@ async fn an_agent_is_told_its_parameters_and_what_it_is_called_for() {
         "OCF_RESKEY_CRM_meta_name=monitor",
         "OCF_RESKEY_CRM_meta_timeout=20000",
         "OCF_RESKEY_CRM_meta_interval=15000",
+        "OCF_RESKEY_CRM_meta_on_node_uuid=1",
+        "OCF_EXIT_REASON_PREFIX=ocf-exit-reason:",
         "OCF_CHECK_LEVEL=0",
         &root,
     ] {
@@ -64,8 +66,9 @@ async fn an_agent_is_told_its_parameters_and_what_it_is_called_for() {
 async fn exit_codes_are_judged_by_the_list_of_ocf_and_told_with_the_agents_reason() {
     let site = Site::new();
     site.ocf("coded", "echo 'ocf-exit-reason:disk is full' >&2; echo more; exit $(cat \"$SITE/code\")");
-    for (code, running) in [(0, Some(true)), (8, Some(true)), (190, Some(true)), (7, Some(false)), (1, None), (6, None)]
-    {
+    let running = [0, 8, 190, 191].map(|code| (code, Some(true)));
+    let stopped = [2, 5, 7].map(|code| (code, Some(false)));
+    for (code, running) in running.into_iter().chain(stopped).chain([1, 3, 4, 6, 9].map(|code| (code, None))) {
         fs::write(site.file("code"), code.to_string()).expect("a code");
         match (site.run(agent(OpAction::Probe, "coded", &[])).await, running) {
             (OpOutcome::Ok, Some(true)) | (OpOutcome::NotRunning, Some(false)) => {}
@@ -190,4 +193,45 @@ async fn a_copy_that_hears_of_others_is_not_looked_at_meanwhile() {
     };
     let both = tokio::join!(site.run(copy(OpAction::Notify)), look);
     assert_eq!(both, (OpOutcome::Ok, OpOutcome::Ok));
+}
+
+/// Harm: parameters that do not fit one node keep the resource from running on any node; or a running service counts as stopped
+/// because its configuration file was removed.
+#[tokio::test]
+async fn a_probe_that_cannot_run_here_means_stopped_unless_processes_remain() {
+    let site = Site::new();
+    site.ocf("db", "[ $1 != start ] || { sleep 600 >/dev/null 2>&1 & exit 0; }; exit $(cat \"$SITE/code\")");
+    for is_started in [false, true] {
+        if is_started {
+            assert_eq!(site.run(instance(OpAction::Start)).await, OpOutcome::Ok);
+        }
+        for code in [2, 5] {
+            fs::write(site.file("code"), code.to_string()).expect("a code");
+            for request in [instance, promoted_role] {
+                match site.run(request(OpAction::Probe)).await {
+                    OpOutcome::NotRunning if !is_started => {}
+                    OpOutcome::Failed { code: None, message } if is_started => {
+                        assert!(message.ends_with("the service is still running"), "{message}");
+                    }
+                    other => panic!("exit code {code}, started: {is_started}: {other:?}"),
+                }
+                let monitored = site.run(request(OpAction::Monitor)).await;
+                assert!(matches!(monitored, OpOutcome::Failed { code: Some(got), .. } if got == code), "{monitored:?}");
+            }
+        }
+    }
+}
+
+/// Harm: an agent that names its state file after its clone number promotes another instance than it has started.
+#[tokio::test]
+async fn a_promotion_gets_the_clone_number_and_only_a_monitor_gets_the_role() {
+    let mut site = Site::new();
+    site.scripts.clone_number = 2;
+    let log = r#"echo "$1 $OCF_RESKEY_CRM_meta_clone $OCF_RESKEY_CRM_meta_role." >>"$SITE/log""#;
+    site.ocf("db", &format!("{log}; [ $1 != monitor ] || exit 8"));
+    for action in [OpAction::Start, OpAction::Monitor] {
+        let request = within(promoted_role(action), Duration::from_secs(7));
+        assert_eq!(site.run(request).await, OpOutcome::Ok);
+    }
+    assert_eq!(site.content("log"), "promote 2 .\nmonitor 2 .\nmonitor 2 Promoted.\n");
 }

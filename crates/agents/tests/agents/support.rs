@@ -181,6 +181,19 @@ pub fn lsb(action: OpAction, agent: &str) -> OpRequest {
     order(action, resource(AgentClass::Lsb, agent, &[], ResourceKind::Script))
 }
 
+/// Returns a request for this node's instance of a clone of `ocf:site:db`.
+pub fn instance(action: OpAction) -> OpRequest {
+    let spec = resource(AgentClass::Heartbeat, "ocf:site:db", &["CRM_meta_notify=true"], ResourceKind::Script);
+    order(action, ResourceSpec { id: "db@nodea".into(), ..spec })
+}
+
+/// Returns a request for the promoted role of [`instance`].
+pub fn promoted_role(action: OpAction) -> OpRequest {
+    let mut spec = ResourceSpec { id: "db:promoted".into(), ..ResourceSpec::clone(&instance(action).resource) };
+    spec.mark_as_right();
+    order(action, spec)
+}
+
 pub fn within(mut request: OpRequest, timeout: Duration) -> OpRequest {
     request.timeout = timeout;
     request

@@ -1,0 +1,61 @@
+//! Changed parameters that an agent applies without a restart.
+
+use crate::support::*;
+use hearth_types::{OpAction, OpOutcome, OpRequest};
+use std::fs;
+
+fn site_with_agent(version: &str, actions: &[&str]) -> Site {
+    let site = Site::new();
+    site.ocf("db", r#"if [ $1 = meta-data ]; then cat "$SITE/meta"; else printf %s $1 >>"$SITE/log"; fi"#);
+    let actions: String = actions.iter().map(|name| format!("<action name='{name}'/>")).collect();
+    let meta = format!(
+        "<resource-agent name='db' version='3.0'><version>{version}</version><parameters>\
+         <parameter name='port' unique='1'/><parameter name='user'/><parameter name='level' reloadable='1'/>\
+         </parameters><actions>{actions}</actions></resource-agent>"
+    );
+    fs::write(site.file("meta"), meta).expect("meta-data");
+    site
+}
+
+fn changing(mut request: OpRequest, names: &[&str]) -> OpRequest {
+    request.options.changed = names.iter().map(|name| (*name).to_owned()).collect();
+    request
+}
+
+/// Harm: a change of the log level restarts a database, or a change of its port is never applied.
+#[tokio::test]
+async fn the_meta_data_decide_between_reload_and_restart() {
+    let both = &["reload", "reload-agent"][..];
+    for (version, actions, changed, called) in [
+        ("1.1", both, &["level"][..], "reload-agent"),
+        ("1.1", both, &["level", "user"], ""),
+        ("1.1", both, &["undeclared"], ""),
+        ("1.1", &["reload"], &["level"], ""),
+        ("1.0", both, &["level", "user"], "reload"),
+        ("1.0", both, &["user", "port"], ""),
+        ("1.0", &["reload-agent"], &["level"], ""),
+        ("1.0", &[], &["level"], ""),
+    ] {
+        let site = site_with_agent(version, actions);
+        // The promoted role follows the same decision, and the agent is called once for both.
+        for request in [instance, promoted_role] {
+            match site.run(changing(request(OpAction::Reload), changed)).await {
+                OpOutcome::Ok if !called.is_empty() => {}
+                OpOutcome::Failed { code: Some(3), .. } if called.is_empty() => {}
+                other => panic!("{version} {actions:?} {changed:?}: {other:?}"),
+            }
+        }
+        assert_eq!(site.content("log"), called, "{version} {actions:?} {changed:?}");
+    }
+}
+
+/// Harm: a reload of something that is no OCF agent succeeds without any effect.
+#[tokio::test]
+async fn scripts_and_units_cannot_reload() {
+    let site = Site::new();
+    site.script("plain", "exit 0");
+    for agent in ["plain", "systemd:plain"] {
+        let outcome = site.run(changing(heartbeat(OpAction::Reload, agent, &[]), &["level"])).await;
+        assert!(matches!(outcome, OpOutcome::Failed { code: Some(3), .. }), "{agent}: {outcome:?}");
+    }
+}
