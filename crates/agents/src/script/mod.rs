@@ -36,6 +36,7 @@ use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceSpec, ScriptName};
 use service::{Service, Snapshot};
 use state::Unit;
 use status::{Answer, Says};
+use std::collections::BTreeMap;
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -69,7 +70,7 @@ async fn find_agent(
     let unit = |name| unit::named(scripts, name, timeout, cancel);
     let name = match ScriptName::of(&resource.agent) {
         ScriptName::Unit(name) => return Ok(unit(name).map_or_else(Agent::NoUnit, Agent::Unit)),
-        ScriptName::Plain(name) => Some(name).filter(|_| resource.args.is_empty()),
+        ScriptName::Plain(name) => Some(name).filter(|_| resource.args.is_empty() || is_primitive(resource)),
         ScriptName::Ocf { .. } => None,
     };
     let message = match find::find(scripts, resource) {
@@ -84,6 +85,22 @@ async fn find_agent(
         }
     }
     Ok(Agent::NoScript(message))
+}
+
+/// Returns true if a resource that has arguments comes from crm syntax. In haresources they are part of the id, after `::`.
+fn is_primitive(resource: &ResourceSpec) -> bool {
+    !resource.id.as_str().contains("::")
+}
+
+/// Returns the arguments of a script that precede the action. Of a primitive's parameters, an init script gets none, and a
+/// script of resource.d gets the values of those that are named 1, 2 and so on.
+fn arguments(resource: &ResourceSpec, manner: Manner) -> Vec<&str> {
+    if !is_primitive(resource) {
+        return resource.args.iter().map(String::as_str).collect();
+    }
+    let params = resource.args.iter().filter_map(|arg| arg.split_once('=')).filter(|_| manner == Manner::Heartbeat);
+    let numbered: BTreeMap<u32, &str> = params.filter_map(|(name, value)| Some((name.parse().ok()?, value))).collect();
+    numbered.into_values().collect()
 }
 
 /// One script of one resource, ready to be called.
@@ -184,7 +201,7 @@ impl Call<'_> {
                 vec![self.word_for(action).into()]
             }
             Manner::Heartbeat | Manner::Lsb => {
-                resource.args.iter().map(String::as_str).chain([action]).map(Into::into).collect()
+                arguments(resource, self.found.manner).into_iter().chain([action]).map(Into::into).collect()
             }
         };
         let invocation = Invocation { program: self.found.path.clone(), args, env, stdin: None, timeout, grace: GRACE };

@@ -55,7 +55,10 @@ async fn an_instance_and_its_promoted_role_wait_for_each_other() {
     ] {
         let site = site_with_held_agent("0");
         let (first, second) = tokio::join!(site.run(first), run_behind_held_call(&site, second));
-        assert!(first == OpOutcome::Ok && matches!(second, OpOutcome::Ok | OpOutcome::NotRunning), "{first:?} {second:?}");
+        assert!(
+            first == OpOutcome::Ok && matches!(second, OpOutcome::Ok | OpOutcome::NotRunning),
+            "{first:?} {second:?}"
+        );
         assert_eq!(site.content("log").trim().replace('\n', " "), log);
     }
 }

@@ -352,3 +352,18 @@ fn the_shipped_sample_does_not_hide_an_init_script() {
         Some((hearth_types::AgentClass::Lsb, site.dir.path().join("init.d/sample")))
     );
 }
+
+/// Harm: an init script takes a parameter or a clone's meta attribute for its action, and starts on no node.
+#[tokio::test]
+async fn the_parameters_of_a_primitive_reach_a_script_only_by_number() {
+    let site = Site::new();
+    let body = "echo \"$*\" >\"$SITE/called\"; exit 3";
+    site.init("mailer", body);
+    site.script("sorter", body);
+    for (agent, called) in [("mailer", "status\n"), ("sorter", "in a=b status\n")] {
+        let mut request = heartbeat(OpAction::Probe, agent, &["2=a=b", "config=/etc/x", "1=in", "CRM_meta_clone=0"]);
+        std::sync::Arc::make_mut(&mut request.resource).id = "mail@nodea".into();
+        assert_eq!(site.run(request).await, OpOutcome::NotRunning);
+        assert_eq!(site.content("called"), called);
+    }
+}
