@@ -22,6 +22,8 @@ what to type instead.
 /// Of its manual page.
 pub(crate) const RESOURCE_HELP: &str = "\
 usage: crm_resource [-r NAME] [-N NODE] --move | --cleanup | --list | --why
+       crm_resource -r NAME -N NODE [--promoted] --ban | --clear
+       crm_resource -r NAME --locate | [--meta] --get-parameter PARAMETER
 
 This is Hearth answering by another cluster's name: each runs the command of Hearth that does it. All else is answered with
 what to type instead.
@@ -101,6 +103,7 @@ fn ours(program: &str, words: &[&str]) -> Option<Vec<String>> {
 /// What `crm_resource` is asked to do with a resource.
 fn of_options(words: &[&str]) -> Option<Vec<String>> {
     let (mut resource, mut node, mut verb) = (None, None, None);
+    let mut role = None;
     let mut words = words.iter().copied();
     while let Some(word) = words.next() {
         let (name, value) = match word.split_once('=') {
@@ -114,11 +117,19 @@ fn of_options(words: &[&str]) -> Option<Vec<String>> {
             "-C" | "--cleanup" | "-R" | "--refresh" => verb = Some("clear"),
             "-L" | "--list" => verb = Some("status"),
             "-Y" | "--why" => verb = Some("why"),
+            "-B" | "--ban" => verb = Some("ban"),
+            "-U" | "--clear" => verb = Some("unban"),
+            "--promoted" | "--master" => role = Some("role=Promoted"),
+            "-Q" | "--quiet" => {}
             _ => return None,
         }
     }
+    if let Some(verb @ ("ban" | "unban")) = verb {
+        return Some(ban(verb == "ban", resource?, node?, role));
+    }
     let name = resource.into_iter().map(str::to_owned);
     match (verb?, node) {
+        _ if role.is_some() => None,
         ("move", node) => {
             let node = node.into_iter().map(str::to_owned);
             resource.map(|_| ["move".to_owned()].into_iter().chain(name).chain(node).collect())
@@ -126,6 +137,20 @@ fn of_options(words: &[&str]) -> Option<Vec<String>> {
         (_, Some(_)) => None,
         (verb, None) => Some([verb.to_owned()].into_iter().chain(name).collect()),
     }
+}
+
+/// Returns the command that adds or removes a ban. As in Pacemaker, a ban is a location constraint that stays until it is removed.
+fn ban(adds: bool, resource: &str, node: &str, role: Option<&str>) -> Vec<String> {
+    let id = format!("cli-ban-{resource}-on-{node}");
+    let directory = crate::agents::configured::directory().map(|path| format!("--directory={}", path.display()));
+    let mut line = vec!["configure", if adds { "add" } else { "remove" }, "--yes"];
+    line.extend(directory.as_deref());
+    if adds {
+        line.extend(["location", &id, resource].into_iter().chain(role).chain(["-inf:", node]));
+    } else {
+        line.push(&id);
+    }
+    line.into_iter().map(str::to_owned).collect()
 }
 
 /// The same command line for `hearth`, if one does what was meant.
@@ -165,6 +190,8 @@ mod tests {
             ("crm configure delete l", "configure remove --yes l"),
             ("crm resource clear web", "clear web"),
             ("crm_resource -r web -M -N h2", "move web h2"),
+            ("crm_resource -B -r db -N h2 -Q", "configure add --yes location cli-ban-db-on-h2 db -inf: h2"),
+            ("crm_resource --clear -r db -N h2", "configure remove --yes cli-ban-db-on-h2"),
             ("crm_resource --cleanup --resource=web", "clear web"),
         ] {
             let words: Vec<String> = typed.split(' ').map(str::to_owned).collect();

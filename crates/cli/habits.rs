@@ -6,8 +6,21 @@ use crate::trouble::{Exit, Trouble};
 use std::process::ExitCode;
 
 /// Names under which this program only says what to type instead.
-pub(crate) const PROGRAMS: [&str; 8] =
-    ["crm", "pcs", "crm_resource", "crm_standby", "crm_node", "crm_verify", "stonith_admin", "cibadmin"];
+pub(crate) const PROGRAMS: [&str; 13] = [
+    "crm",
+    "pcs",
+    "crm_resource",
+    "crm_standby",
+    "crm_node",
+    "crm_verify",
+    "stonith_admin",
+    "cibadmin",
+    "crm_failcount",
+    "crm_simulate",
+    "crm_ticket",
+    "crm_diff",
+    "crmadmin",
+];
 
 const EDIT: &str = "`hearth configure edit` for resources.crm; what stands in haresources: edit that, then `hearth reload` on every node";
 
@@ -61,6 +74,8 @@ const TABLE: &[(&[&str], &str)] = &[
     (&["why"], "`hearth why {}`"),
     (&["resource", "create"], EDIT),
     (&["resource", "delete"], EDIT),
+    (&["resource", "fail"], "a monitor that fails: Hearth recovers a resource only after that"),
+    (&["simulate"], "`hearth configure diff FILE` for the effect of a change, or `hearth simulate`"),
     (&["scores"], "`hearth why-not NAME NODE`"),
     (&["resource"], "`hearth status`"),
     (&["history"], "`hearth timeline`"),
@@ -96,6 +111,7 @@ const TABLE: &[(&[&str], &str)] = &[
 const OPTIONS: &[(&str, &str, &str)] = &[
     ("crm_resource", "-M", "move"),
     ("crm_resource", "-B", "ban"),
+    ("crm_resource", "-F", "fail"),
     ("crm_resource", "-U", "unmove"),
     ("crm_resource", "--clear", "unmove"),
     ("crm_resource", "-C", "cleanup"),
@@ -120,7 +136,10 @@ fn instead(words: &[String]) -> Option<String> {
     let mut verbs: Vec<String> = match program {
         Some("crm_standby") => vec!["node".to_owned(), "standby".to_owned()],
         Some("crm_verify") => vec!["verify".to_owned()],
-        Some("cibadmin") => vec!["configure".to_owned()],
+        Some("crm_failcount") => vec!["failcount".to_owned()],
+        Some("crm_simulate") => vec!["simulate".to_owned()],
+        Some("crmadmin") => vec!["status".to_owned()],
+        Some("cibadmin" | "crm_diff") => vec!["configure".to_owned()],
         Some("crm_node") => vec!["node".to_owned()],
         Some("crm_resource") => vec!["resource".to_owned()],
         Some("stonith_admin") => vec!["stonith".to_owned()],

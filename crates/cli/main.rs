@@ -86,7 +86,6 @@ fn main() -> ExitCode {
         Some("hb_takeover") => ExitCode::from(old::hand_over::takeover(&socket, &rest())),
         Some("hearth-generator") => generator(&rest()),
         Some("crm_mon") => ExitCode::from(old::crm_mon::run(&socket, &rest())),
-        Some("cibadmin") if old::cibadmin::is_query(&rest()) => ExitCode::from(old::cibadmin::run(&socket)),
         Some(name) if habits::PROGRAMS.contains(&name) => match crm::translated(name, &rest()) {
             Some(line) => hearth(line, socket),
             None => habits::answer_as(name, &rest()),

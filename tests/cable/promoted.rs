@@ -213,3 +213,42 @@ fn a_copy_that_dies_gives_its_role_to_one_that_runs() {
     }
     assert!(!watch.end(&bench).is_empty());
 }
+
+/// An agent that finds its node's name and its peers as the agents of resource-agents do.
+const NAMED_AGENT: &str = r#"#!/bin/sh
+if pacemakerd -$ | grep -q '^Pacemaker 2'; then me=$(crm_node -n); else me=unknown; fi
+case $1 in
+start)
+    echo 0 >/run/role
+    hostname "host-of-$me"
+    crm_attribute -N "$me" -l reboot -n master-db -v 10 && crm_attribute -N "$(uname -n)" -l reboot -n peer-db -v "$me" ;;
+stop) rm -f /run/role ;;
+promote) echo 8 >/run/role ;;
+demote) echo 0 >/run/role ;;
+monitor)
+    [ -e /run/role ] || exit 7
+    primary=$(crm_resource --resource db --locate | sed -n 's/.*running on: \(.*\) Master$/\1/p')
+    own=$(cibadmin -Q --xpath "//node_state[@id='$(crm_node -i)']//nvpair[@name='peer-db']" | sed 's/.*value="\(.*\)".*/\1/')
+    [ "$primary $own" != "a b" ] || crm_resource -B -r db -N "$me" -Q
+    exit "$(cat /run/role)" ;;
+esac
+"#;
+
+/// Harm: a replica cannot find its primary or its own node, or cannot ban itself when its data have diverged.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn an_agent_finds_its_node_and_its_primary_and_bans_itself() {
+    let bench = Bench::cold(Files { crm: Some(CRM.into()), ..Files::default() }, UDP);
+    start_with(&bench, "state", NAMED_AGENT);
+    promoted(&bench, "a");
+    let is_banned = || {
+        let file = std::fs::read_to_string(bench.cluster.lab.room("a").join("ha.d/resources.crm")).ok()?;
+        file.contains("location cli-ban-db-on-b db -inf: b").then_some(())
+    };
+    if wait_until(Duration::from_secs(60), Duration::from_millis(50), is_banned).is_none() {
+        bench.fail("the agent on b has not banned itself");
+    }
+    bench.wait("a", "the instance on b is stopped", |status| {
+        status.resources.iter().any(|resource| resource.id == "db@b" && resource.state == "stopped")
+    });
+}

@@ -1,14 +1,25 @@
 //! `crm_attribute`, `crm_master` and `attrd_updater`.
 
 use super::options::{Given, Known, Value};
-use super::{Answer, NO_SUCH, attributes, local, number, set, status, usage};
-use hearth_control::{AttributeOf, AttributeView};
+use super::{Answer, NO_SUCH, configured, node_option, number, set, status, usage};
+use hearth_control::{AttributeOf, AttributeView, Status};
 use std::path::Path;
 use std::time::Duration;
 
 const ABSENT: &str = "Error performing operation: No such device or address";
 /// Where properties of the cluster stand that name no set.
 const USUAL_SET: &str = "cib-bootstrap-options";
+/// Cluster properties that would change Pacemaker's behaviour. Hearth only takes them from resources.crm.
+const CONFIGURED_PROPERTIES: [&str; 8] = [
+    "maintenance-mode",
+    "no-quorum-policy",
+    "placement-strategy",
+    "start-failure-is-fatal",
+    "stonith-action",
+    "stonith-enabled",
+    "stop-all-resources",
+    "symmetric-cluster",
+];
 
 const CRM_ATTRIBUTE: &[Known] = &[
     ("n", &["name", "attr-name"], Value::Next),
@@ -75,10 +86,11 @@ fn attribute(socket: &Path, given: &Given, usual: &str) -> Answer {
         }
         None => return Err(usage("Must specify -n or -p option".to_owned())),
     };
+    let status = status(socket)?;
     let of_node = given.has("node") || given.has("lifetime") || given.has("promotion") || given.has("utilization");
     let (scope, of) = match given.value("type") {
         None | Some("nodes" | "status") if of_node || given.has("type") => {
-            let node = given.value("node").map_or_else(|| local(socket), |node| Ok(node.to_owned()))?;
+            let node = node_option(&status, given)?;
             let usual = if given.value("type") == Some("status") { "reboot" } else { usual };
             match given.value("lifetime").unwrap_or(usual) {
                 _ if given.has("utilization") => ("nodes", AttributeOf::Capacity { node }),
@@ -94,12 +106,18 @@ fn attribute(socket: &Path, given: &Given, usual: &str) -> Answer {
         Some(other) => return Err(usage(format!("{other} is not kept here"))),
     };
     if let Some(value) = given.value("update") {
+        refuse_without_effect(&of, &name)?;
         return set(socket, of, &name, Some(value), Duration::ZERO).map(|()| String::new());
     }
-    let found = value_of(&attributes(socket)?, &of, &name, given.has("set-name"));
+    let found = value_of(&status.attributes, &of, &name, given.has("set-name"));
     if given.has("delete") {
         if found.is_none() {
-            return Ok(String::new());
+            return match configured::attribute(&configured::model()?, &of, &name) {
+                Some(_) => {
+                    Err(usage(format!("{name} is set in resources.crm; remove it with `hearth configure edit`")))
+                }
+                None => Ok(String::new()),
+            };
         }
         let id = match &of {
             AttributeOf::Set { set } => format!("{set}-{name}"),
@@ -107,15 +125,40 @@ fn attribute(socket: &Path, given: &Given, usual: &str) -> Answer {
             | AttributeOf::Node { node }
             | AttributeOf::Capacity { node }
             | AttributeOf::Private { node } => {
-                format!("{scope}-{}-{name}", number(&status(socket)?, node))
+                format!("{scope}-{}-{name}", number(&status, node))
             }
         };
         set(socket, of, &name, None, Duration::ZERO)?;
         return Ok(format!("Deleted {scope} attribute: id={id} name={name}\n"));
     }
+    let found = if found.is_some() { found } else { initial_value(&status, &of, &name)? };
     let value = found.or_else(|| given.value("default").map(str::to_owned));
     let value = value.ok_or_else(|| (ABSENT.to_owned(), NO_SUCH))?;
     Ok(if given.has("quiet") { format!("{value}\n") } else { format!("scope={scope}  name={name} value={value}\n") })
+}
+
+/// Refuses an update that Pacemaker would act on and that Hearth would only store.
+fn refuse_without_effect(of: &AttributeOf, name: &str) -> Result<(), (String, u8)> {
+    let remedy = match of {
+        AttributeOf::Set { .. } if CONFIGURED_PROPERTIES.contains(&name) => {
+            format!("hearth configure add property {name}=VALUE")
+        }
+        AttributeOf::Run { node } | AttributeOf::Node { node } if name == "terminate" => format!("hearth fence {node}"),
+        _ => return Ok(()),
+    };
+    Err(usage(format!("setting {name} here would have no effect; use `{remedy}`")))
+}
+
+/// Returns the value that an attribute has while no agent has set it.
+fn initial_value(status: &Status, of: &AttributeOf, name: &str) -> Result<Option<String>, (String, u8)> {
+    let in_maintenance = status.maintenance.iter().any(|it| it.of == "all");
+    Ok(match (of, name) {
+        (AttributeOf::Run { .. }, _) => None,
+        (AttributeOf::Set { .. }, "cluster-name") => Some(status.cluster.clone()),
+        (AttributeOf::Set { .. }, "stonith-enabled") if status.fencing.is_some() => Some("true".to_owned()),
+        (AttributeOf::Set { .. }, "maintenance-mode") if in_maintenance => Some("true".to_owned()),
+        _ => configured::attribute(&configured::model()?, of, name),
+    })
 }
 
 /// A property of the cluster is found in whatever set it stands, unless one was named.
@@ -145,9 +188,9 @@ pub(super) fn attrd_updater(socket: &Path, arguments: &[String]) -> Answer {
         return Ok(String::new());
     }
     let name = given.value("name").ok_or_else(|| usage("Command requires --name".to_owned()))?;
-    let node = given.value("node").map_or_else(|| local(socket), |node| Ok(node.to_owned()))?;
+    let status = status(socket)?;
+    let (node, all) = (node_option(&status, &given)?, &status.attributes);
     if given.has("query") {
-        let all = attributes(socket)?;
         let kept = |view: &&AttributeView| match &view.of {
             AttributeOf::Run { node: of } | AttributeOf::Private { node: of } => {
                 view.name == name && (given.has("all") || of.eq_ignore_ascii_case(&node))
@@ -168,11 +211,11 @@ pub(super) fn attrd_updater(socket: &Path, arguments: &[String]) -> Answer {
     if value.is_none() && !given.has("delete") {
         return Err(usage("Must specify one of --update, --query or --delete".to_owned()));
     }
+    refuse_without_effect(&AttributeOf::Run { node: node.clone() }, name)?;
     let delay = given.value("delay").map_or(Ok(Duration::ZERO), span).map_err(usage)?;
     // Once private, it stays so whoever changes it.
     let private = AttributeOf::Private { node: node.clone() };
-    let is_private =
-        given.has("private") || attributes(socket)?.iter().any(|view| view.name == name && same(&view.of, &private));
+    let is_private = given.has("private") || all.iter().any(|view| view.name == name && same(&view.of, &private));
     let of = if is_private { private } else { AttributeOf::Run { node } };
     set(socket, of, name, value, delay).map(|()| String::new())
 }

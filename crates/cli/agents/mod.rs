@@ -2,15 +2,17 @@
 //! program, and shows it to agents alone; what DRBD and dlm call lies there, too. Words and exit codes are Pacemaker's; docs/cli.md says what is left out.
 
 mod attribute;
+pub(crate) mod configured;
 mod dlm;
 mod drbd;
 mod node;
-mod options;
+pub(crate) mod options;
 mod resource;
 
 use crate::connection::{PATIENCE, ask, misplaced};
 use crate::trouble::{Exit, Trouble};
-use hearth_control::{AttributeOf, AttributeView, NodeView, Reply, Request, Status};
+use hearth_control::{AttributeOf, NodeView, Reply, Request, Status};
+use options::Given;
 use std::path::Path;
 use std::time::Duration;
 
@@ -18,10 +20,10 @@ use std::time::Duration;
 const FAILED: u8 = 1;
 const USAGE: u8 = 64;
 const DISCONNECTED: u8 = 102;
-const NO_SUCH: u8 = 105;
+pub(crate) const NO_SUCH: u8 = 105;
 
 /// What is printed, or what is said of it on stderr and the exit code.
-type Answer = Result<String, (String, u8)>;
+pub(crate) type Answer = Result<String, (String, u8)>;
 
 /// Answers as the program of that name; none: there is no such one, or these arguments are for people.
 pub(crate) fn run(program: &str, socket: &Path, arguments: &[String]) -> Option<u8> {
@@ -31,6 +33,9 @@ pub(crate) fn run(program: &str, socket: &Path, arguments: &[String]) -> Option<
         "attrd_updater" => attribute::attrd_updater(socket, arguments),
         "crm_node" => node::run(socket, arguments)?,
         "crm_resource" => resource::run(socket, arguments)?,
+        "crm_failcount" => resource::crm_failcount(socket, arguments)?,
+        "cibadmin" => crate::old::cibadmin::run(socket, arguments)?,
+        "pacemakerd" => pacemakerd(arguments),
         "dlm-fence" => dlm::fence(socket),
         "drbd-fence-peer" => drbd::fence_peer(socket),
         "drbd-unfence-peer" => drbd::unfence_peer(socket),
@@ -47,7 +52,18 @@ pub(crate) fn run(program: &str, socket: &Path, arguments: &[String]) -> Option<
     Some(if crate::page::write_out(&text).is_ok() { code } else { FAILED })
 }
 
-fn usage(why: String) -> (String, u8) {
+/// Prints the version of Pacemaker whose interface agents get. Their libraries only call `crm_node -n` for the node's name if this
+/// answers, and otherwise use the host name.
+fn pacemakerd(arguments: &[String]) -> Answer {
+    match arguments {
+        [option] if option == "-$" || option == "--version" => {
+            Ok(format!("Pacemaker 2.1.5 (emulated by Hearth {})\n", env!("CARGO_PKG_VERSION")))
+        }
+        _ => Err(usage("this cluster is run by Hearth, so only --version is supported".to_owned())),
+    }
+}
+
+pub(crate) fn usage(why: String) -> (String, u8) {
     (why, USAGE)
 }
 
@@ -56,12 +72,8 @@ fn lost(trouble: &Trouble) -> (String, u8) {
     (trouble.text.clone(), code)
 }
 
-fn status(socket: &Path) -> Result<Status, (String, u8)> {
+pub(crate) fn status(socket: &Path) -> Result<Status, (String, u8)> {
     crate::status::fetch(socket, PATIENCE).map_err(|trouble| lost(&trouble))
-}
-
-fn attributes(socket: &Path) -> Result<Vec<AttributeView>, (String, u8)> {
-    status(socket).map(|status| status.attributes)
 }
 
 fn set(socket: &Path, of: AttributeOf, name: &str, value: Option<&str>, delay: Duration) -> Result<(), (String, u8)> {
@@ -82,6 +94,17 @@ fn local(socket: &Path) -> Result<String, (String, u8)> {
     }
 }
 
+/// Returns the node that `--node` names, or the local node. Agents also pass the host name, which may differ from the node's name.
+fn node_option(status: &Status, given: &Given) -> Result<String, (String, u8)> {
+    let Some(name) = given.value("node") else { return Ok(status.local.clone()) };
+    let is_host_name = || nix::unistd::gethostname().is_ok_and(|host| host.eq_ignore_ascii_case(name));
+    match node_named(status, name) {
+        Some(node) => Ok(node.name.clone()),
+        None if matches!(name, "" | "auto" | "localhost") || is_host_name() => Ok(status.local.clone()),
+        None => Err((format!("{name} is not a node of this cluster; `crm_node -l` lists the nodes"), NO_SUCH)),
+    }
+}
+
 /// Returns the node that DRBD or corosync calls `name`. Case is ignored, and one of the two names may lack the domain.
 fn node_named<'a>(status: &'a Status, name: &str) -> Option<&'a NodeView> {
     let is_host_of = |host: &str, full: &str| full.split('.').next().is_some_and(|it| it.eq_ignore_ascii_case(host));
@@ -91,6 +114,6 @@ fn node_named<'a>(status: &'a Status, name: &str) -> Option<&'a NodeView> {
 }
 
 /// By which number Pacemaker would know a node.
-fn number(status: &Status, node: &str) -> usize {
+pub(crate) fn number(status: &Status, node: &str) -> usize {
     status.nodes.iter().position(|known| known.name.eq_ignore_ascii_case(node)).map_or(0, |at| at + 1)
 }

@@ -2,7 +2,7 @@
 
 /// Whether an option has a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Value {
+pub(crate) enum Value {
     /// It has none.
     None,
     /// The rest of the word, or the next one.
@@ -12,18 +12,18 @@ pub(super) enum Value {
 }
 
 /// An option: its letters, its names, and whether it has a value. The first name is what it is called here.
-pub(super) type Known = (&'static str, &'static [&'static str], Value);
+pub(crate) type Known = (&'static str, &'static [&'static str], Value);
 
 /// What was given, in its order.
 #[derive(Debug, Default)]
-pub(super) struct Given(Vec<(&'static str, Option<String>)>);
+pub(crate) struct Given(Vec<(&'static str, Option<String>)>);
 
 impl Given {
     /// Reads a command line.
     ///
     /// # Errors
     /// The word that is not understood, for people.
-    pub(super) fn read(arguments: &[String], known: &[Known]) -> Result<Given, String> {
+    pub(crate) fn read(arguments: &[String], known: &[Known]) -> Result<Given, String> {
         let mut given = Given::default();
         let mut rest = arguments.iter().peekable();
         while let Some(word) = rest.next() {
@@ -57,16 +57,16 @@ impl Given {
     }
 
     /// As if it had been given without a value.
-    pub(super) fn add(&mut self, name: &'static str) {
+    pub(crate) fn add(&mut self, name: &'static str) {
         self.0.push((name, None));
     }
 
-    pub(super) fn has(&self, name: &str) -> bool {
+    pub(crate) fn has(&self, name: &str) -> bool {
         self.0.iter().any(|(known, _)| *known == name)
     }
 
     /// The last value counts.
-    pub(super) fn value(&self, name: &str) -> Option<&str> {
+    pub(crate) fn value(&self, name: &str) -> Option<&str> {
         self.0.iter().rev().find(|(known, _)| *known == name)?.1.as_deref()
     }
 }

@@ -1,15 +1,18 @@
-//! `crm_resource`: what agents ask of it.
+//! `crm_resource` and `crm_failcount`: what agents ask of them.
 
 use super::options::{Given, Known, Value};
-use super::{Answer, NO_SUCH, attributes, set, status};
-use hearth_control::{AttributeOf, Status};
+use super::{Answer, NO_SUCH, configured, node_option, set, status, usage};
+use hearth_control::{AttributeOf, ResourceView, Status};
+use hearth_types::plain_name;
 use std::path::Path;
 use std::time::Duration;
 
 const OPTIONS: &[Known] = &[
     ("r", &["resource"], Value::Next),
+    ("NH", &["node", "host", "host-uname"], Value::Next),
     ("W", &["locate"], Value::None),
     ("l", &["list-raw"], Value::None),
+    ("O", &["list-operations"], Value::None),
     ("g", &["get-parameter"], Value::Next),
     ("p", &["set-parameter"], Value::Next),
     ("d", &["delete-parameter"], Value::Next),
@@ -20,11 +23,19 @@ const OPTIONS: &[Known] = &[
     ("V", &["verbose"], Value::None),
 ];
 
+const CRM_FAILCOUNT: &[Known] = &[
+    ("r", &["resource"], Value::Next),
+    ("NU", &["node"], Value::Next),
+    ("G", &["query", "get-value"], Value::None),
+    ("qQ", &["quiet"], Value::None),
+    ("V", &["verbose"], Value::None),
+];
+
 /// None: it is asked for something that `hearth` has another command for.
 pub(super) fn run(socket: &Path, arguments: &[String]) -> Option<Answer> {
     let given = Given::read(arguments, OPTIONS).ok()?;
     let changes = given.has("utilization") && (given.has("set-parameter") || given.has("delete-parameter"));
-    let asks = given.has("locate") || given.has("list-raw") || given.has("get-parameter");
+    let asks = ["locate", "list-raw", "list-operations", "get-parameter"].iter().any(|name| given.has(name));
     (asks || changes).then(|| answer(socket, &given))
 }
 
@@ -33,30 +44,31 @@ fn answer(socket: &Path, given: &Given) -> Answer {
     if given.has("list-raw") {
         return Ok(status.resources.iter().map(|resource| format!("{}\n", resource.id)).collect());
     }
-    let name = given.value("resource").ok_or_else(|| ("Must supply a resource id with -r".to_owned(), super::USAGE))?;
-    let id = id_of(name);
-    let found = status.resources.iter().find(|resource| resource.id == id);
-    let found = found.ok_or_else(|| (format!("Resource '{name}' not found"), NO_SUCH))?;
-    if given.has("locate") {
-        return Ok(locate(given, &status, name, &found.id));
+    if given.has("list-operations") {
+        return operations(given, &status);
     }
-    let set_name = if given.has("utilization") { "utilization" } else { "meta_attributes" };
-    let of = AttributeOf::Set { set: format!("{name}-{set_name}") };
+    let (name, instances) = selected(given, &status)?;
+    if given.has("locate") {
+        return Ok(locate(given, name, &instances));
+    }
+    let of = AttributeOf::Set { set: format!("{name}-utilization") };
     if let Some(param) = given.value("set-parameter") {
         let value = given.value("parameter-value").unwrap_or_default();
         set(socket, of, param, Some(value), Duration::ZERO)?;
         return Ok(format!(
-            "Set '{name}' option: id={name}-{set_name}-{param} set={name}-{set_name} name={param} value={value}\n"
+            "Set '{name}' option: id={name}-utilization-{param} set={name}-utilization name={param} value={value}\n"
         ));
     }
     if let Some(param) = given.value("delete-parameter") {
         set(socket, of, param, None, Duration::ZERO)?;
-        return Ok(format!("Deleted '{name}' option: id={name}-{set_name}-{param} name={param}\n"));
+        return Ok(format!("Deleted '{name}' option: id={name}-utilization-{param} name={param}\n"));
     }
     let param = given.value("get-parameter").unwrap_or_default();
-    let told = attributes(socket)?.into_iter().find(|view| view.of == of && view.name == param).map(|view| view.value);
-    let value = if given.has("utilization") { told } else { own(name, param, given.has("meta")) };
-    match value {
+    let value = match given.has("utilization") {
+        true => status.attributes.iter().find(|it| it.of == of && it.name == param).map(|it| it.value.clone()),
+        false => own(name, param, given.has("meta")),
+    };
+    match value.map_or_else(|| configured_value(given, name, param), |value| Ok(Some(value)))? {
         Some(value) => Ok(format!("{value}\n")),
         // As Pacemaker has it: nothing, and no failure.
         None => {
@@ -66,26 +78,107 @@ fn answer(socket: &Path, given: &Given) -> Answer {
     }
 }
 
-/// The resource that an agent calls so: it knows itself by a name that can stand in that of a file.
-fn id_of(name: &str) -> String {
-    let told = |variable: &str| std::env::var(variable).ok();
-    let own = told("HEARTH_RESOURCE").filter(|_| told("OCF_RESOURCE_INSTANCE").as_deref() == Some(name));
-    own.unwrap_or_else(|| name.to_owned())
+/// Returns the name after `--resource` and everything that it stands for: a primitive, the members of a group, or the instances
+/// and promoted roles of a clone or of a primitive in it.
+fn selected<'a>(given: &'a Given, status: &'a Status) -> Result<(&'a str, Vec<&'a ResourceView>), (String, u8)> {
+    let name = given.value("resource").ok_or_else(|| usage("Must supply a resource id with -r".to_owned()))?;
+    let named = |name: &str| -> Vec<&ResourceView> {
+        let is_named = |id: &String| id == name || plain_name(id).0 == name;
+        let by = |id: fn(&ResourceView) -> &String| status.resources.iter().filter(move |it| is_named(id(it)));
+        let primitives: Vec<_> = by(|it| &it.id).collect();
+        if primitives.is_empty() { by(|it| &it.group).collect() } else { primitives }
+    };
+    let mut found = named(name);
+    // Notifications name clone instances with a number, as in `db:0`.
+    if let Some((primitive, _)) = name.rsplit_once(':').filter(|(_, it)| found.is_empty() && it.parse::<u32>().is_ok())
+    {
+        found = named(primitive);
+    }
+    // An agent from haresources knows its resource by a name that can be part of a file name.
+    if let Some(id) = std::env::var("HEARTH_RESOURCE").ok().filter(|_| found.is_empty() && is_own(name)) {
+        found = named(&id);
+    }
+    // The status does not name a group inside a clone.
+    if found.is_empty() {
+        let model = configured::model()?;
+        let unit = model.units.iter().find(|unit| unit.names().any(|known| known.text == name));
+        found = unit.map(|unit| named(&unit.id().text)).unwrap_or_default();
+    }
+    if found.is_empty() { Err((format!("Resource '{name}' not found"), NO_SUCH)) } else { Ok((name, found)) }
 }
 
-fn locate(given: &Given, status: &Status, name: &str, id: &str) -> String {
-    let running = status.resources.iter().filter(|resource| resource.id == id && resource.state == "started");
-    let nodes: Vec<&String> = running.filter_map(|resource| resource.node.as_ref()).collect();
+fn locate(given: &Given, name: &str, instances: &[&ResourceView]) -> String {
+    let running = || instances.iter().filter(|it| it.state == "started");
+    let mut nodes: Vec<&String> = Vec::new();
+    for node in running().filter_map(|it| it.node.as_ref()) {
+        if !nodes.contains(&node) {
+            nodes.push(node);
+        }
+    }
+    let line = |node: &&String| {
+        let is_promoted = running().any(|it| plain_name(&it.id).1 && it.node.as_ref() == Some(*node));
+        // LINBIT's agent only recognises the older name of this role.
+        format!("resource {name} is running on: {node}{}\n", if is_promoted { " Master" } else { "" })
+    };
     match (nodes.is_empty(), given.has("quiet")) {
         (_, true) => nodes.iter().map(|node| format!("{node}\n")).collect(),
         (true, false) => format!("resource {name} is NOT running\n"),
-        (false, false) => nodes.iter().map(|node| format!("resource {name} is running on: {node}\n")).collect(),
+        (false, false) => nodes.iter().map(line).collect(),
     }
+}
+
+/// Lists the last start, stop, promotion or demotion of each active resource. Agents look for lines that end with `pending`.
+fn operations(given: &Given, status: &Status) -> Answer {
+    let node = given.value("node").map(|_| node_option(status, given)).transpose()?;
+    let resources = if given.has("resource") { selected(given, status)?.1 } else { status.resources.iter().collect() };
+    let line = |resource: &ResourceView| {
+        let on = resource.node.as_ref().filter(|on| node.as_ref().is_none_or(|node| node == *on))?;
+        let (name, is_role) = plain_name(&resource.id);
+        let (role, start, stop) =
+            if is_role { ("Promoted", "promote", "demote") } else { ("Started", "start", "stop") };
+        let (action, state) = match resource.state.as_str() {
+            "started" => (start, "complete"),
+            "starting" => (start, "pending"),
+            "stopping" => (stop, "pending"),
+            _ => return None,
+        };
+        Some(format!("{name}\t({}):\t {role}: {name}_{action}_0 (node={on}): {state}\n", resource.agent))
+    };
+    Ok(resources.into_iter().filter_map(line).collect())
+}
+
+fn is_own(name: &str) -> bool {
+    std::env::var("OCF_RESOURCE_INSTANCE").is_ok_and(|own| own == name)
 }
 
 /// What the agent that asks was told of itself.
 fn own(name: &str, param: &str, is_meta: bool) -> Option<String> {
-    let is_own = std::env::var("OCF_RESOURCE_INSTANCE").is_ok_and(|own| own == name);
     let variable = if is_meta { format!("CRM_meta_{}", param.replace('-', "_")) } else { param.to_owned() };
-    std::env::var(format!("OCF_RESKEY_{variable}")).ok().filter(|_| is_own)
+    std::env::var(format!("OCF_RESKEY_{variable}")).ok().filter(|_| is_own(name))
+}
+
+fn configured_value(given: &Given, name: &str, param: &str) -> Result<Option<String>, (String, u8)> {
+    let model = configured::model()?;
+    if given.has("meta") {
+        return Ok(configured::meta_attribute(&model, name, param));
+    }
+    let primitive = model.primitives().map(|(_, primitive)| primitive).find(|primitive| primitive.id.text == name);
+    Ok(primitive.and_then(|primitive| match given.has("utilization") {
+        true => configured::value(&primitive.needs, param),
+        false => configured::value(&primitive.params, param),
+    }))
+}
+
+/// Answers a query of a fail count. Returns `None` for any other command line.
+pub(super) fn crm_failcount(socket: &Path, arguments: &[String]) -> Option<Answer> {
+    let given = Given::read(arguments, CRM_FAILCOUNT).ok()?;
+    Some(status(socket).and_then(|status| {
+        let (node, (name, instances)) = (node_option(&status, &given)?, selected(&given, &status)?);
+        let failures = status.failures.iter().filter(|it| it.node == node);
+        let count: u32 =
+            failures.filter(|it| instances.iter().any(|own| own.id == it.resource)).map(|it| it.count).sum();
+        let prefix =
+            if given.has("quiet") { String::new() } else { format!("scope=status  name=fail-count-{name} value=") };
+        Ok(format!("{prefix}{count}\n"))
+    }))
 }

@@ -1,101 +1,237 @@
 //! `cibadmin --query`: configuration and state in the form of Pacemaker's information base, for programs that read it.
 
-use super::xml::{Xml, yes};
-use crate::connection::PATIENCE;
-use crate::page::write_out;
-use crate::status::fetch;
-use crate::trouble::Exit;
-use hearth_control::{ResourceView, Status};
+use super::monitor::{clone_of, is_lone_primitive, is_promotable};
+use super::xml::{Element, Xml, yes};
+use super::xpath::{SUPPORTED, XPath};
+use crate::agents::options::{Given, Known, Value};
+use crate::agents::{Answer, NO_SUCH, number, status, usage};
+use hearth_control::{AttributeOf, GroupView, ResourceView, Status};
+use hearth_types::plain_name;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 pub(super) const HELP: &str = "\
-usage: cibadmin --query [--local]
+usage: cibadmin --query [--local] [--scope SECTION | --xpath PATH]
 
-  -Q, --query   print nodes, resources and preferences as XML
-  -l, --local   accepted: every node knows all of it
+  -Q, --query           print nodes, attributes, resources and preferences as XML
+  -l, --local           accepted: every node knows all of it
+  -o, --scope SECTION   print only one section, such as nodes, resources or status
+  -A, --xpath PATH      print only the matching elements
+Parameters, operations and the constraints of resources.crm are left out: `hearth configure show` prints them.
 This is Hearth answering by another cluster's name. All else is answered with the command of Hearth that does it.
 ";
 
-/// Whether these words ask for no more than the whole of it; all others are answered with the command to use.
-pub(crate) fn is_query(arguments: &[String]) -> bool {
-    let known = ["-Q", "--query", "-Ql", "-lQ", "-l", "--local"];
-    arguments.iter().all(|word| known.contains(&word.as_str()))
-        && arguments.iter().any(|word| word.contains('Q') || word == "--query")
+const OPTIONS: &[Known] = &[
+    ("Q", &["query"], Value::None),
+    ("l", &["local"], Value::None),
+    ("o", &["scope"], Value::Next),
+    ("A", &["xpath"], Value::Next),
+    ("t", &["timeout"], Value::Next),
+    ("V", &["verbose"], Value::None),
+];
+
+/// The property set that exists in every cluster.
+const DEFAULT_SET: &str = "cib-bootstrap-options";
+
+/// Answers a query. Returns `None` for any other command line.
+pub(crate) fn run(socket: &Path, arguments: &[String]) -> Option<Answer> {
+    let given = Given::read(arguments, OPTIONS).ok().filter(|given| given.has("query"))?;
+    Some(query(socket, &given))
 }
 
-/// Prints it; returns the exit code, as Pacemaker's.
-pub(crate) fn run(socket: &Path) -> u8 {
-    let printed = fetch(socket, PATIENCE).and_then(|status| write_out(&xml(&status)));
-    super::crm_mon::code("cibadmin", printed.map(|_| Exit::Done))
+fn query(socket: &Path, given: &Given) -> Answer {
+    let section = given.value("scope").map(|section| format!("//{section}"));
+    let Some(path) = given.value("xpath").or(section.as_deref()) else {
+        return Ok(cib(&status(socket)?).document());
+    };
+    let unsupported = || usage(format!("Hearth cannot evaluate the XPath {path}; it supports {SUPPORTED}"));
+    let xpath = XPath::parse(path).ok_or_else(unsupported)?;
+    match &xpath.select(&cib(&status(socket)?))[..] {
+        [] => Err((format!("no element matches {path}"), NO_SUCH)),
+        [one] => Ok(one.text(0)),
+        all => Ok(format!("<xpath-query>\n{}</xpath-query>\n", all.iter().map(|it| it.text(1)).collect::<String>())),
+    }
 }
 
-fn xml(status: &Status) -> String {
-    let mut xml = Xml::new();
-    let dc = status.dc.as_deref().unwrap_or_default();
-    let applied = status.applied.to_string();
-    xml.open("cib", &[("epoch", &applied), ("have-quorum", if status.quorum { "1" } else { "0" }), ("dc-uuid", dc)]);
-    xml.open("configuration", &[]);
-    xml.open("crm_config", &[]);
-    xml.open("cluster_property_set", &[("id", "cib-bootstrap-options")]);
-    let fenced = yes(status.fencing.is_some());
-    for (name, value) in
-        [("cluster-infrastructure", "hearth"), ("cluster-name", &status.cluster), ("stonith-enabled", fenced)]
-    {
-        xml.empty("nvpair", &[("id", &format!("cib-bootstrap-options-{name}")), ("name", name), ("value", value)]);
-    }
-    xml.close();
-    xml.close();
-    xml.open("nodes", &[]);
-    for node in &status.nodes {
-        xml.empty("node", &[("id", &node.name), ("uname", &node.name)]);
-    }
-    xml.close();
-    xml.open("resources", &[]);
-    for group in &status.groups {
-        xml.open("group", &[("id", &group.id)]);
-        status.resources.iter().filter(|resource| resource.group == group.id).for_each(|it| primitive(&mut xml, it));
-        xml.close();
-    }
-    xml.close();
-    preferences(&mut xml, status);
-    xml.close();
-    xml.open("status", &[]);
-    for node in &status.nodes {
-        let (member, joined) = if node.online { ("online", "member") } else { ("offline", "down") };
-        xml.empty(
-            "node_state",
-            &[
-                ("id", &node.name),
-                ("uname", &node.name),
-                ("in_ccm", yes(node.online)),
-                ("crmd", member),
-                ("join", joined),
-            ],
-        );
-    }
-    xml.finish()
+/// A document whose ids are unique XML names, as the schema demands.
+struct Cib<'a> {
+    status: &'a Status,
+    xml: Xml,
+    ids: BTreeSet<String>,
 }
 
-fn primitive(xml: &mut Xml, resource: &ResourceView) {
-    let parts: Vec<&str> = resource.agent.split(':').collect();
-    match parts[..] {
-        [class, provider, kind] => {
-            xml.empty("primitive", &[("id", &resource.id), ("class", class), ("provider", provider), ("type", kind)]);
+fn cib(status: &Status) -> Element {
+    let dc = status.dc.as_ref().map(|dc| number(status, dc).to_string()).unwrap_or_default();
+    let root = [
+        ("validate-with", "pacemaker-3.7"),
+        ("admin_epoch", "0"),
+        ("epoch", &status.applied.to_string()),
+        ("num_updates", "0"),
+        ("have-quorum", if status.quorum { "1" } else { "0" }),
+        ("dc-uuid", &dc),
+    ];
+    let mut cib = Cib { status, xml: Xml::new("cib", &root), ids: BTreeSet::new() };
+    cib.xml.open("configuration", &[]);
+    cib.properties();
+    cib.nodes();
+    let groups = cib.resources();
+    cib.preferences(&groups);
+    cib.xml.close();
+    cib.node_states();
+    cib.xml.finish()
+}
+
+impl<'a> Cib<'a> {
+    /// Returns an unused id that resembles `name`. Names from haresources contain slashes and colons, or begin with a digit.
+    fn id(&mut self, name: &str) -> String {
+        let mut id = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"-_.".contains(c), "_");
+        if !id.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_') {
+            id.insert(0, '_');
         }
-        [class, kind] => xml.empty("primitive", &[("id", &resource.id), ("class", class), ("type", kind)]),
-        _ => xml.empty("primitive", &[("id", &resource.id), ("type", &resource.agent)]),
-    }
-}
-
-/// The order of preference as scores: the higher, the sooner.
-fn preferences(xml: &mut Xml, status: &Status) {
-    xml.open("constraints", &[]);
-    for group in &status.groups {
-        for (at, node) in group.preferred.iter().enumerate() {
-            let score = (group.preferred.len() - at).to_string();
-            let id = format!("prefer-{}-{node}", group.id);
-            xml.empty("rsc_location", &[("id", &id), ("rsc", &group.id), ("node", node), ("score", &score)]);
+        while !self.ids.insert(id.clone()) {
+            id.push('_');
         }
+        id
     }
-    xml.close();
+
+    fn attributes_of(&self, of: &AttributeOf) -> Vec<(&'a str, &'a str)> {
+        self.status.attributes.iter().filter(|it| it.of == *of).map(|it| (&*it.name, &*it.value)).collect()
+    }
+
+    /// Adds a set of name-value pairs, unless it is empty.
+    fn set(&mut self, tag: &'static str, id: &str, pairs: &[(&str, &str)]) {
+        if pairs.is_empty() {
+            return;
+        }
+        let id = self.id(id);
+        self.xml.open(tag, &[("id", &id)]);
+        for (name, value) in pairs {
+            let id = self.id(&format!("{id}-{name}"));
+            self.xml.empty("nvpair", &[("id", &id), ("name", name), ("value", value)]);
+        }
+        self.xml.close();
+    }
+
+    fn properties(&mut self) {
+        let built_in = vec![
+            ("cluster-infrastructure", "hearth"),
+            ("cluster-name", self.status.cluster.as_str()),
+            ("stonith-enabled", yes(self.status.fencing.is_some())),
+        ];
+        let mut sets = BTreeMap::from([(DEFAULT_SET, built_in)]);
+        for attribute in &self.status.attributes {
+            if let AttributeOf::Set { set } = &attribute.of {
+                sets.entry(set).or_default().push((&attribute.name, &attribute.value));
+            }
+        }
+        self.xml.open("crm_config", &[]);
+        sets.iter().for_each(|(set, pairs)| self.set("cluster_property_set", set, pairs));
+        self.xml.close();
+    }
+
+    fn nodes(&mut self) {
+        self.xml.open("nodes", &[]);
+        for (node, id) in self.status.nodes.iter().zip(1..) {
+            self.xml.open("node", &[("id", &id.to_string()), ("uname", &node.name)]);
+            let permanent = self.attributes_of(&AttributeOf::Node { node: node.name.clone() });
+            self.set("instance_attributes", &format!("nodes-{id}"), &permanent);
+            let capacity = self.attributes_of(&AttributeOf::Capacity { node: node.name.clone() });
+            self.set("utilization", &format!("nodes-{id}-utilization"), &capacity);
+            self.xml.close();
+        }
+        self.xml.close();
+    }
+
+    /// Adds the resources, each clone once. Returns the groups that are no clone instances, with their ids in the document.
+    fn resources(&mut self) -> Vec<(&'a GroupView, String)> {
+        let status = self.status;
+        let mut members: BTreeMap<&str, Vec<&ResourceView>> = BTreeMap::new();
+        status.resources.iter().for_each(|resource| members.entry(&resource.group).or_default().push(resource));
+        let (mut clones, mut groups) = (BTreeSet::new(), Vec::new());
+        self.xml.open("resources", &[]);
+        for group in &status.groups {
+            let Some(members) = members.get(group.id.as_str()) else { continue };
+            match clone_of(status, group) {
+                Some(clone) if clones.insert(clone) => self.add_clone(clone, members),
+                Some(_) => {}
+                None if is_lone_primitive(group) => groups.push((group, self.primitive(&group.id, members[0]))),
+                None => {
+                    // A group of haresources has the name of its first resource.
+                    let is_taken = group.resources.contains(&group.id);
+                    let id = self.id(&if is_taken { format!("group-{}", group.id) } else { group.id.clone() });
+                    self.xml.open("group", &[("id", &id)]);
+                    members.iter().for_each(|member| drop(self.primitive(&member.id, member)));
+                    self.xml.close();
+                    groups.push((group, id));
+                }
+            }
+        }
+        self.xml.close();
+        groups
+    }
+
+    fn add_clone(&mut self, name: &str, members: &[&ResourceView]) {
+        let id = self.id(name);
+        self.xml.open("clone", &[("id", &id)]);
+        if is_promotable(self.status, name) {
+            self.set("meta_attributes", &format!("{id}-meta_attributes"), &[("promotable", "true")]);
+        }
+        if members.len() > 1 {
+            let id = self.id(&format!("{id}-group"));
+            self.xml.open("group", &[("id", &id)]);
+        }
+        members.iter().for_each(|member| drop(self.primitive(plain_name(&member.id).0, member)));
+        if members.len() > 1 {
+            self.xml.close();
+        }
+        self.xml.close();
+    }
+
+    /// Adds a primitive and returns its id. If that differs from `name`, the description holds the name.
+    fn primitive(&mut self, name: &str, resource: &ResourceView) -> String {
+        let id = self.id(name);
+        let mut attributes = vec![("id", id.as_str())];
+        let (class, kind) = resource.agent.split_once(':').unwrap_or(("heartbeat", &resource.agent));
+        match (class, kind.split_once(':')) {
+            ("ocf", Some((provider, kind))) => {
+                attributes.extend([("class", class), ("provider", provider), ("type", kind)]);
+            }
+            ("native", _) => attributes.extend([("class", "ocf"), ("provider", "heartbeat"), ("type", kind)]),
+            _ => attributes.extend([("class", class), ("type", kind)]),
+        }
+        attributes.extend((id != name).then_some(("description", name)));
+        self.xml.empty("primitive", &attributes);
+        id
+    }
+
+    /// The order of preference as scores: the higher, the sooner.
+    fn preferences(&mut self, groups: &[(&GroupView, String)]) {
+        self.xml.open("constraints", &[]);
+        for (group, resource) in groups {
+            for (at, node) in group.preferred.iter().enumerate() {
+                let score = (group.preferred.len() - at).to_string();
+                let id = self.id(&format!("prefer-{resource}-{node}"));
+                self.xml.empty("rsc_location", &[("id", &id), ("rsc", resource), ("node", node), ("score", &score)]);
+            }
+        }
+        self.xml.close();
+    }
+
+    fn node_states(&mut self) {
+        self.xml.open("status", &[]);
+        for (node, id) in self.status.nodes.iter().zip(1..) {
+            let (member, joined) = if node.online { ("online", "member") } else { ("offline", "down") };
+            let (id, online) = (id.to_string(), yes(node.online));
+            let state = [("id", &*id), ("uname", &node.name), ("in_ccm", online), ("crmd", member), ("join", joined)];
+            self.xml.open("node_state", &state);
+            let transient = self.attributes_of(&AttributeOf::Run { node: node.name.clone() });
+            if !transient.is_empty() {
+                self.xml.open("transient_attributes", &[("id", &id)]);
+                self.set("instance_attributes", &format!("status-{id}"), &transient);
+                self.xml.close();
+            }
+            self.xml.close();
+        }
+        self.xml.close();
+    }
 }

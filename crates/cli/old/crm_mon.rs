@@ -19,7 +19,7 @@ pub(super) const HELP: &str = "\
 usage: crm_mon [-1|-X|--as-html=FILE] [options of the display]
 
   -1, --one-shot       print the status once; else again at each change
-  -X, --as-xml         print it once as Pacemaker's XML; so does --output-as=xml
+  -X, --as-xml         print it once as Pacemaker's older XML; --output-as=xml prints the current one
       --as-html=FILE   write it once as a page; --output-as=html prints the page
 Options that only change the display (-r -n -f -A -R -t -c -o -m -L -D -b -j -i -I -U -N -V, their long names, --node and
 --resource) are accepted: the whole status is shown.
@@ -66,9 +66,8 @@ enum Value {
 #[derive(Debug, PartialEq, Eq)]
 enum Form {
     Text,
-    Xml {
-        by_node: bool,
-    },
+    /// With the command line for the root element `pacemaker-result`; without one, the root is `crm_mon`.
+    Xml(Option<String>),
     /// To a file, or printed.
     Html(Option<PathBuf>),
 }
@@ -78,6 +77,12 @@ pub(crate) fn run(socket: &Path, arguments: &[String]) -> u8 {
     let (mut once, mut by_node, mut form) = (false, false, Form::Text);
     let mut rest = arguments.iter();
     while let Some(argument) = rest.next() {
+        let argument = match argument.as_str() {
+            "--output-as" | "--output-to" if rest.len() > 0 => {
+                format!("{argument}={}", rest.next().map_or("", |it| it))
+            }
+            _ => argument.clone(),
+        };
         match argument.as_str() {
             "--one-shot" => once = true,
             "-h" | "-?" | "--help" | "--help-all" => return code("crm_mon", write_out(HELP).map(|_| Exit::Done)),
@@ -85,8 +90,9 @@ pub(crate) fn run(socket: &Path, arguments: &[String]) -> u8 {
                 let text = format!("hearth {}\n", env!("CARGO_PKG_VERSION"));
                 return code("crm_mon", write_out(&text).map(|_| Exit::Done));
             }
-            "--output-as=text" | "--output-as=console" | "--no-headers" => {}
-            "--as-xml" | "--output-as=xml" => form = Form::Xml { by_node: false },
+            "--output-as=text" | "--output-as=console" | "--no-headers" | "--output-to=-" => {}
+            "--as-xml" => form = Form::Xml(None),
+            "--output-as=xml" => form = Form::Xml(Some(format!("crm_mon {}", arguments.join(" ")))),
             "--output-as=html" => form = Form::Html(None),
             "--as-html" if rest.len() > 0 => form = Form::Html(rest.next().map(PathBuf::from)),
             file if file.starts_with("--as-html=") => form = Form::Html(Some(file["--as-html=".len()..].into())),
@@ -94,7 +100,7 @@ pub(crate) fn run(socket: &Path, arguments: &[String]) -> u8 {
                 Some(Display { shows_once, as_xml, value_follows }) => {
                     once |= shows_once;
                     if as_xml {
-                        form = Form::Xml { by_node: false };
+                        form = Form::Xml(None);
                     }
                     by_node |= known == "--group-by-node" || known.contains('n') && !known.starts_with("--");
                     if value_follows {
@@ -110,19 +116,16 @@ pub(crate) fn run(socket: &Path, arguments: &[String]) -> u8 {
             },
         }
     }
-    if let Form::Xml { by_node: wanted } = &mut form {
-        *wanted = by_node;
-    }
-    code("crm_mon", show(socket, once, &form))
+    code("crm_mon", show(socket, once, by_node, &form))
 }
 
-fn show(socket: &Path, once: bool, form: &Form) -> Result<Exit, Trouble> {
+fn show(socket: &Path, once: bool, by_node: bool, form: &Form) -> Result<Exit, Trouble> {
     match form {
         Form::Text => {
             let options = StatusOptions { watch: !once, ..StatusOptions::default() };
             return status::run(socket, &options, &Look::of_stdout());
         }
-        Form::Xml { by_node } => write_out(&monitor::xml(&status::fetch(socket, PATIENCE)?, *by_node))?,
+        Form::Xml(request) => write_out(&monitor::xml(&status::fetch(socket, PATIENCE)?, by_node, request.as_deref()))?,
         Form::Html(None) => write_out(&web::still(status::fetch(socket, PATIENCE)?))?,
         Form::Html(Some(file)) => {
             let page = web::still(status::fetch(socket, PATIENCE)?);
@@ -171,7 +174,7 @@ fn display(word: &str) -> Option<Display> {
 }
 
 /// Pacemaker's exit code for what came of it; trouble is told under the name by which we were called.
-pub(super) fn code(program: &str, result: Result<Exit, Trouble>) -> u8 {
+fn code(program: &str, result: Result<Exit, Trouble>) -> u8 {
     match result {
         Ok(_) => 0,
         Err(trouble) => {

@@ -8,6 +8,7 @@ pub(crate) mod crm_mon;
 pub(crate) mod hand_over;
 mod monitor;
 mod xml;
+mod xpath;
 
 /// The manual pages of the old names: name, section, one line, and the text.
 pub(crate) fn pages() -> [(&'static str, u8, &'static str, &'static str); 7] {

@@ -1,16 +1,23 @@
 //! `crm_mon -X`: the status in Pacemaker's XML, which its exporters and checks read.
 
 use super::xml::{Xml, time, yes};
+use crate::agents::number;
 use hearth_control::{AttributeOf, AttributeView, GroupView, NodeView, ResourceView, Status};
 use hearth_types::{plain_name, promoted_name};
 
 /// Pacemaker's number for failures without a limit.
 const NO_LIMIT: &str = "1000000";
 
-/// The whole document. `by_node`: resources stand under the node on which they run.
-pub(super) fn xml(status: &Status, by_node: bool) -> String {
-    let mut xml = Xml::new();
-    xml.open("crm_mon", &[("version", env!("CARGO_PKG_VERSION"))]);
+/// The version of Pacemaker's schema for `pacemaker-result` that the document follows.
+const API_VERSION: &str = "2.25";
+
+/// The whole document. `by_node`: resources stand under the node on which they run. With `request`, the command line, the root
+/// element is `pacemaker-result`.
+pub(super) fn xml(status: &Status, by_node: bool, request: Option<&str>) -> String {
+    let mut xml = match request {
+        Some(request) => Xml::new("pacemaker-result", &[("api-version", API_VERSION), ("request", request)]),
+        None => Xml::new("crm_mon", &[("version", env!("CARGO_PKG_VERSION"))]),
+    };
     summary(&mut xml, status);
     xml.open("nodes", &[]);
     for node in &status.nodes {
@@ -39,6 +46,10 @@ pub(super) fn xml(status: &Status, by_node: bool) -> String {
         if shown.is_empty() {
             continue;
         }
+        if is_lone_primitive(group) {
+            one(&mut xml, status, shown[0]);
+            continue;
+        }
         let number = members().count().to_string();
         let managed = yes(!rests(status, &[&group.id]));
         xml.open(
@@ -51,7 +62,10 @@ pub(super) fn xml(status: &Status, by_node: bool) -> String {
     xml.close();
     attributes(&mut xml, status);
     history(&mut xml, status);
-    xml.finish()
+    if request.is_some() {
+        xml.empty("status", &[("code", "0"), ("message", "OK")]);
+    }
+    xml.finish().document()
 }
 
 fn summary(xml: &mut Xml, status: &Status) {
@@ -60,11 +74,12 @@ fn summary(xml: &mut Xml, status: &Status) {
     let dc = status.dc.as_deref().unwrap_or_default();
     xml.open("summary", &[]);
     xml.empty("stack", &[("type", "hearth")]);
+    let dc_id = number(status, dc).to_string();
     let quorum = yes(status.quorum);
     let present = yes(status.dc.is_some());
     xml.empty(
         "current_dc",
-        &[("present", present), ("version", &status.version), ("name", dc), ("id", dc), ("with_quorum", quorum)],
+        &[("present", present), ("version", &status.version), ("name", dc), ("id", &dc_id), ("with_quorum", quorum)],
     );
     xml.empty("last_update", &[("time", &time(status.wall_ms))]);
     xml.empty("last_change", &[("time", &changed), ("user", ""), ("client", "hearthd"), ("origin", dc)]);
@@ -78,6 +93,9 @@ fn summary(xml: &mut Xml, status: &Status) {
             ("symmetric-cluster", "true"),
             ("no-quorum-policy", "stop"),
             ("maintenance-mode", yes(rests(status, &[]))),
+            ("stop-all-resources", "false"),
+            ("stonith-timeout-ms", "0"),
+            ("priority-fencing-delay-ms", "0"),
         ],
     );
     xml.close();
@@ -85,9 +103,10 @@ fn summary(xml: &mut Xml, status: &Status) {
 
 fn machine(xml: &mut Xml, status: &Status, node: &NodeView, stays_open: bool) {
     let running = status.resources.iter().filter(|resource| runs_on(resource, &node.name)).count().to_string();
+    let id = number(status, &node.name).to_string();
     let attributes = [
         ("name", node.name.as_str()),
-        ("id", &node.name),
+        ("id", &id),
         ("online", yes(node.online)),
         ("standby", "false"),
         ("standby_onfail", "false"),
@@ -113,11 +132,20 @@ fn rests(status: &Status, names: &[&str]) -> bool {
 }
 
 /// The clone of which a group is a copy, or the right to be promoted.
-fn clone_of<'a>(status: &Status, group: &'a GroupView) -> Option<&'a str> {
+pub(super) fn clone_of<'a>(status: &Status, group: &'a GroupView) -> Option<&'a str> {
     let (id, is_right) = plain_name(&group.id);
     let is_copy = || group.id.rsplit_once('@').is_some_and(|(_, on)| status.nodes.iter().any(|node| node.name == on));
     let ends_alike = |member: &String| group.id.strip_prefix(id) == member.strip_prefix(plain_name(member).0);
     ((is_right || is_copy()) && group.resources.iter().all(ends_alike)).then_some(id)
+}
+
+/// Returns true for a primitive of resources.crm that is in no group. A line of haresources is always a group.
+pub(super) fn is_lone_primitive(group: &GroupView) -> bool {
+    group.preferred.is_empty() && group.resources == [group.id.as_str()]
+}
+
+pub(super) fn is_promotable(status: &Status, clone: &str) -> bool {
+    status.groups.iter().any(|group| group.id == promoted_name(clone, 0))
 }
 
 /// The clone of a resource, if it is in one.
@@ -132,12 +160,11 @@ fn is_right(status: &Status, resource: &ResourceView) -> bool {
 /// All copies under the name of what they are copies of: agents look there for the promoted one.
 fn clone(xml: &mut Xml, status: &Status, id: &str) {
     let copies = status.resources.iter().filter(|it| cloned(status, it) == Some(id) && !is_right(status, it));
-    let is_promotable = status.groups.iter().any(|group| group.id == promoted_name(id, 0));
     xml.open(
         "clone",
         &[
             ("id", id),
-            ("multi_state", yes(is_promotable)),
+            ("multi_state", yes(is_promotable(status, id))),
             ("unique", "false"),
             ("managed", yes(!rests(status, &[]))),
             ("disabled", "false"),
@@ -185,7 +212,7 @@ fn one(xml: &mut Xml, status: &Status, resource: &ResourceView) {
         ],
     );
     if let Some(node) = &resource.node {
-        xml.empty("node", &[("name", node), ("id", node), ("cached", "true")]);
+        xml.empty("node", &[("name", node), ("id", &number(status, node).to_string()), ("cached", "true")]);
     }
     xml.close();
 }
@@ -248,8 +275,12 @@ fn history(xml: &mut Xml, status: &Status) {
                 ("exitstatus", "error"),
                 ("exitreason", &failure.message),
                 ("exitcode", &failure.code.unwrap_or(1).to_string()),
+                ("call", "0"),
                 ("status", "complete"),
                 ("last-rc-change", &time(failure.wall_ms)),
+                ("queued", "0"),
+                ("exec", "0"),
+                ("interval", "0"),
                 ("task", &failure.action),
             ],
         );

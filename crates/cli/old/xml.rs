@@ -4,60 +4,88 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use std::fmt::Write as _;
 
-/// A document being written, one element a line.
-#[derive(Debug)]
+/// An element with its descendants.
+#[derive(Debug, Default)]
+pub(super) struct Element {
+    pub name: &'static str,
+    attributes: Vec<(&'static str, String)>,
+    pub children: Vec<Element>,
+}
+
+impl Element {
+    pub(super) fn attribute(&self, name: &str) -> Option<&str> {
+        self.attributes.iter().find(|(known, _)| *known == name).map(|(_, value)| value.as_str())
+    }
+
+    /// Returns the element as a document with an XML declaration.
+    pub(super) fn document(&self) -> String {
+        format!("<?xml version=\"1.0\"?>\n{}", self.text(0))
+    }
+
+    /// Returns the element with one tag on each line, because agents read it with grep and sed.
+    pub(super) fn text(&self, depth: usize) -> String {
+        let indent = "  ".repeat(depth);
+        let mut text = format!("{indent}<{}", self.name);
+        for (name, value) in &self.attributes {
+            let _ = write!(text, " {name}=\"");
+            for c in value.chars() {
+                match c {
+                    '&' => text.push_str("&amp;"),
+                    '<' => text.push_str("&lt;"),
+                    '>' => text.push_str("&gt;"),
+                    '"' => text.push_str("&quot;"),
+                    // Not allowed in XML at all, or read as a space.
+                    c if c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}') => text.push(' '),
+                    c => text.push(c),
+                }
+            }
+            text.push('"');
+        }
+        if self.children.is_empty() {
+            return text + "/>\n";
+        }
+        let children: String = self.children.iter().map(|child| child.text(depth + 1)).collect();
+        format!("{text}>\n{children}{indent}</{}>\n", self.name)
+    }
+}
+
+/// A document being built in document order.
+#[derive(Debug, Default)]
 pub(super) struct Xml {
-    text: String,
-    open: Vec<&'static str>,
+    /// The innermost open element.
+    current: Element,
+    parents: Vec<Element>,
 }
 
 impl Xml {
-    pub(super) fn new() -> Xml {
-        Xml { text: "<?xml version=\"1.0\"?>\n".to_owned(), open: Vec::new() }
+    /// Begins a document with its root element.
+    pub(super) fn new(name: &'static str, attributes: &[(&'static str, &str)]) -> Xml {
+        let attributes = attributes.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
+        Xml { current: Element { name, attributes, children: Vec::new() }, parents: Vec::new() }
     }
 
     /// An element without anything in it.
-    pub(super) fn empty(&mut self, name: &str, attributes: &[(&str, &str)]) {
-        self.tag(name, attributes, "/>");
+    pub(super) fn empty(&mut self, name: &'static str, attributes: &[(&'static str, &str)]) {
+        self.current.children.push(Xml::new(name, attributes).current);
     }
 
     /// An element that lasts until `close`.
-    pub(super) fn open(&mut self, name: &'static str, attributes: &[(&str, &str)]) {
-        self.tag(name, attributes, ">");
-        self.open.push(name);
+    pub(super) fn open(&mut self, name: &'static str, attributes: &[(&'static str, &str)]) {
+        self.parents.push(std::mem::replace(&mut self.current, Xml::new(name, attributes).current));
     }
 
     pub(super) fn close(&mut self) {
-        let name = self.open.pop().expect("every close has its open");
-        let _ = writeln!(self.text, "{:indent$}</{name}>", "", indent = self.open.len() * 2);
+        let parent = self.parents.pop().expect("every close has its open");
+        let child = std::mem::replace(&mut self.current, parent);
+        self.current.children.push(child);
     }
 
-    /// The document, with all elements closed.
-    pub(super) fn finish(mut self) -> String {
-        while !self.open.is_empty() {
+    /// Closes all elements and returns the root.
+    pub(super) fn finish(mut self) -> Element {
+        while !self.parents.is_empty() {
             self.close();
         }
-        self.text
-    }
-
-    fn tag(&mut self, name: &str, attributes: &[(&str, &str)], end: &str) {
-        let _ = write!(self.text, "{:indent$}<{name}", "", indent = self.open.len() * 2);
-        for (name, value) in attributes {
-            let _ = write!(self.text, " {name}=\"");
-            for c in value.chars() {
-                match c {
-                    '&' => self.text.push_str("&amp;"),
-                    '<' => self.text.push_str("&lt;"),
-                    '>' => self.text.push_str("&gt;"),
-                    '"' => self.text.push_str("&quot;"),
-                    // Not allowed in XML at all, or read as a space.
-                    c if c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}') => self.text.push(' '),
-                    c => self.text.push(c),
-                }
-            }
-            self.text.push('"');
-        }
-        let _ = writeln!(self.text, "{end}");
+        self.current
     }
 }
 

@@ -5,17 +5,26 @@ use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-const NAMES: [&str; 10] = [
+const NAMES: [&str; 19] = [
     "attrd_updater",
     "cibadmin",
     "crm_attribute",
+    "crm_diff",
+    "crm_failcount",
     "crm_master",
     "crm_mon",
     "crm_node",
     "crm_resource",
+    "crm_simulate",
+    "crm_standby",
+    "crm_ticket",
+    "crm_verify",
+    "crmadmin",
     "dlm-fence",
     "drbd-fence-peer",
     "drbd-unfence-peer",
+    "pacemakerd",
+    "stonith_admin",
 ];
 /// Where `hearth` may lie, if not beside this program.
 const PLACES: [&str; 4] = ["/usr/bin", "/usr/local/bin", "/usr/sbin", "/usr/local/sbin"];
