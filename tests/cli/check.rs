@@ -310,3 +310,30 @@ fn a_site_script_runs_in_place_of_a_built_in_resource_of_its_name() {
     assert!(described("balance::web", "status", "web.balance").1);
     assert!(described("ldirectord", "# Author: Horms <horms@verge.net.au>", "ldirectord.cf").1, "the packaged script");
 }
+
+/// Harm: `check` names another node than the one on which the daemon starts a resource, or promises an impossible takeover.
+#[test]
+fn resources_of_a_crm_file_are_described_by_their_constraints() {
+    let folder = folder(HA_CF);
+    let crm = "primitive home systemd:a\nlocation l1 home 200: h2\n\
+               primitive sticky systemd:b meta resource-stickiness=500\nlocation l2 sticky 10: h2\n\
+               primitive follower systemd:c\ncolocation c inf: follower home\n\
+               primitive pinned systemd:d\nlocation l3 pinned -inf: h1\n\
+               primitive off systemd:e meta target-role=Stopped\n\
+               primitive probed systemd:f\nlocation l4 probed rule -inf: not_defined reachable\n";
+    std::fs::write(folder.path().join("resources.crm"), crm).unwrap();
+    std::fs::write(folder.path().join("haresources"), "").unwrap();
+    let said = String::from_utf8_lossy(&check(folder.path()).stdout).into_owned();
+    for words in [
+        "home: on h2, else h1; moves back when h2 returns",
+        "sticky: on h2, else h1; stays there when h2 returns",
+        "follower: on h2, else h1",
+        "pinned: on h2, else nowhere",
+        "no other node may run it (pinned)",
+        "off: stopped by the configuration",
+        "probed: on a node that depends on",
+    ] {
+        assert!(said.contains(words), "no `{words}` in {said}");
+    }
+    assert!(!said.contains("auto_failback") && !said.contains("haresources"), "{said}");
+}

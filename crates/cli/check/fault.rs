@@ -1,9 +1,12 @@
 //! Which groups are taken over in which fault, and how long a client waits. What does not move is never promised.
 
+use super::forecast::Forecast;
 use super::promise::{Fault, bound, gaps};
+use super::understood::home;
 use hearth_config::{ClusterConfig, Config, PingTarget};
 use hearth_types::fence::reset::TIMES;
 use hearth_types::{GroupSpec, ResourceKind, by_any_clock};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// What becomes of groups in a fault.
@@ -37,7 +40,7 @@ enum Rest {
 }
 
 /// Every fault in its order, with what becomes of the groups.
-pub(crate) fn outcomes(config: &Config) -> Vec<Outcome> {
+pub(super) fn outcomes(config: &Config, forecast: &Forecast<'_>) -> Vec<Outcome> {
     let cluster = &config.cluster;
     let is_asked = cluster.ping_targets.iter().any(PingTarget::counts);
     let mut faults = gaps(cluster);
@@ -49,6 +52,31 @@ pub(crate) fn outcomes(config: &Config) -> Vec<Outcome> {
         let text = "not taken over: a person has to say that it is off (hearth node confirm-off)".to_owned();
         let fault = Fault::OwnerOffFrozenOrCut;
         lines.insert(1, Outcome { fault, text, served: false, groups: Vec::new() });
+    }
+    without_pinned(config, forecast, lines)
+}
+
+/// Takes the groups that no other node may run out of the outcomes that promise a takeover, and gives them their own.
+fn without_pinned(config: &Config, forecast: &Forecast<'_>, outcomes: Vec<Outcome>) -> Vec<Outcome> {
+    let groups = &config.resources.groups;
+    let is_pinned = |group: &&GroupSpec| forecast.home(group).unwrap_or_else(|| home(config, group)).is_pinned;
+    let pinned: BTreeSet<String> = groups.iter().filter(is_pinned).map(|group| group.id.to_string()).collect();
+    let mut lines = Vec::new();
+    for outcome in outcomes {
+        let is_takeover =
+            outcome.served && !matches!(outcome.fault, Fault::Restart | Fault::SomeStart | Fault::LoneStart);
+        let all = || groups.iter().map(|group| group.id.to_string()).collect();
+        let named: Vec<String> = if outcome.groups.is_empty() { all() } else { outcome.groups.clone() };
+        let (staying, moving): (Vec<_>, Vec<_>) = named.into_iter().partition(|id| is_takeover && pinned.contains(id));
+        if staying.is_empty() {
+            lines.push(outcome);
+            continue;
+        }
+        let (fault, text) = (outcome.fault, "not taken over: no other node may run it".to_owned());
+        if !moving.is_empty() {
+            lines.push(Outcome { groups: moving, ..outcome });
+        }
+        lines.push(Outcome { fault, text, served: false, groups: staying });
     }
     lines
 }

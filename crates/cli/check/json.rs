@@ -1,10 +1,11 @@
 //! `hearth check --json`: what was understood, and what is wrong, for programs. Its members stand in docs/cli.md.
 
+use super::forecast::Forecast;
 use super::{fault, promise, understood};
 use crate::trouble::{Exit, Trouble};
 use hearth_config::{ClusterConfig, Complaint, Config, FenceDevice, FileKind, Level, PingTarget, Sources};
 use hearth_runtime::files;
-use hearth_types::{AutoFailback, GroupSpec, NodeName};
+use hearth_types::{GroupSpec, NodeName};
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -20,6 +21,8 @@ pub(super) fn text(
     balance: &[super::balance::Found],
 ) -> Result<String, Trouble> {
     let cluster = config.map(|config| &config.cluster);
+    let forecast = config.map(Forecast::new);
+    let placed = config.zip(forecast.as_ref());
     let value = json!({
         "schema": SCHEMA,
         "directory": directory.display().to_string(),
@@ -30,14 +33,14 @@ pub(super) fn text(
         "nodes": config.map_or_else(Vec::new, of_nodes),
         "links": list(cluster, |cluster| cluster.media.iter().map(|medium| json!(medium.to_string())).collect()),
         "pings": list(cluster, |cluster| cluster.ping_targets.iter().map(of_ping).collect()),
-        "groups": config.map_or_else(Vec::new, |config| {
+        "groups": placed.map_or_else(Vec::new, |(config, forecast)| {
             let machine = files::System::new(directory);
-            config.resources.groups.iter().map(|group| of_group(config, group, &machine)).collect()
+            config.resources.groups.iter().map(|group| of_group(config, forecast, group, &machine)).collect()
         }),
         "fence_devices": list(cluster, |cluster| cluster.fencing.devices.iter().map(of_device).collect()),
         "directors": balance.iter().map(super::balance::Found::json).collect::<Vec<_>>(),
         "protection": cluster.map(promise::protection),
-        "faults": config.map_or_else(Vec::new, of_faults),
+        "faults": placed.map_or_else(Vec::new, |(config, forecast)| of_faults(config, forecast)),
     });
     serde_json::to_string_pretty(&value)
         .map(|text| text + "\n")
@@ -71,16 +74,17 @@ fn of_ping(target: &PingTarget) -> Value {
     json!({ "name": target.name, "addresses": addresses })
 }
 
-fn of_group(config: &Config, group: &GroupSpec, machine: &files::System) -> Value {
+fn of_group(config: &Config, forecast: &Forecast<'_>, group: &GroupSpec, machine: &files::System) -> Value {
     let masked = |text: &str| hearth_config::masked(FileKind::Haresources, text);
-    let nodes: Vec<&str> = understood::order(config, group).into_iter().map(NodeName::as_str).collect();
+    let home = forecast.home(group).unwrap_or_else(|| understood::home(config, group));
+    let nodes: Vec<&str> = home.nodes.into_iter().map(NodeName::as_str).collect();
     let resource = |resource: &hearth_types::ResourceSpec| {
         json!({ "id": masked(resource.id.as_str()), "agent": masked(&resource.agent_of_class()),
                 "does": masked(&understood::what(resource, machine)) })
     };
     json!({
         "id": masked(group.id.as_str()), "nodes": nodes,
-        "fails_back": config.resources.auto_failback == AutoFailback::On,
+        "fails_back": home.fails_back,
         "resources": group.resources.iter().map(resource).collect::<Vec<_>>(),
     })
 }
@@ -94,7 +98,7 @@ fn of_device(device: &FenceDevice) -> Value {
     })
 }
 
-fn of_faults(config: &Config) -> Vec<Value> {
+fn of_faults(config: &Config, forecast: &Forecast<'_>) -> Vec<Value> {
     let masked = |text: &String| hearth_config::masked(FileKind::Haresources, text);
     let all = || config.resources.groups.iter().map(|group| group.id.to_string()).collect::<Vec<_>>();
     let fault = |outcome: fault::Outcome| {
@@ -102,5 +106,5 @@ fn of_faults(config: &Config) -> Vec<Value> {
         json!({ "fault": outcome.fault.as_str(), "served": outcome.served, "text": outcome.text,
                 "groups": groups.iter().map(masked).collect::<Vec<_>>() })
     };
-    fault::outcomes(config).into_iter().map(fault).collect()
+    fault::outcomes(config, forecast).into_iter().map(fault).collect()
 }

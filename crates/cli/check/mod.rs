@@ -3,6 +3,7 @@
 
 mod balance;
 mod fault;
+mod forecast;
 mod json;
 mod promise;
 mod scripts;
@@ -104,7 +105,8 @@ fn in_order(
         page.put(&format!("  * alerts are told to: {}", told.join(", "))).end();
     }
     let machine = files::System::new(directory);
-    understood::write(&mut page, config, &machine);
+    let forecast = forecast::Forecast::new(config);
+    understood::write(&mut page, config, &forecast, &machine);
     if !balance.is_empty() {
         page.heading("Virtual servers, and what is behind them:");
     }
@@ -145,7 +147,7 @@ fn in_order(
         page.put(&format!("  {line}")).end();
     }
     page.heading("What a client should feel:");
-    for outcome in fault::outcomes(config) {
+    for outcome in fault::outcomes(config, &forecast) {
         page.put(&format!("  {:<46} ", outcome.fault.as_str()));
         match outcome.served {
             true => page.put(&outcome.told()).end(),

@@ -83,7 +83,9 @@ pub(crate) fn fencing(cluster: &ClusterConfig) -> Vec<String> {
     let way = |position: &usize| {
         let device = fencing.devices.get(*position)?;
         let user = device.user.as_ref().map(|user| format!(" (from {user})")).unwrap_or_default();
-        Some(format!("{}{user}", device.name))
+        let barred: Vec<&str> = device.barred.iter().map(NodeName::as_str).collect();
+        let barred = if barred.is_empty() { String::new() } else { format!(" (not from {})", barred.join(", ")) };
+        Some(format!("{}{user}{barred}", device.name))
     };
     let level = |level: Vec<usize>| {
         let all = level.iter().filter_map(way).collect::<Vec<_>>().join(" and ");

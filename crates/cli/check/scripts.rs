@@ -13,7 +13,11 @@ pub(super) fn silent(directory: &Path, config: &Config, machine: &impl Environme
     let names: BTreeSet<&str> = called.map(|(_, spec)| spec.agent.as_str()).collect();
     let others = others(&names, machine);
     let silent = names.into_iter().filter_map(|name| {
-        let (_, path) = machine.script(name)?;
+        // An OCF agent is monitored by its `monitor` action, and a unit by systemd.
+        let (_, path) = machine.script(name).filter(|_| ScriptName::of(name) == ScriptName::Plain(name))?;
+        if path.contains("/ocf/resource.d/") {
+            return None;
+        }
         let text = machine.text(&path).ok()?;
         (!answers(&text)).then(|| {
             format!("{path} has no `status`: nobody sees if what it started ends. Let it print `running` or `stopped`")

@@ -1,12 +1,13 @@
 //! What was understood, line for line: that is how a file that means something else is seen.
 
+use super::forecast::{Forecast, Home};
 use crate::page::Page;
 use hearth_config::{Config, Environment, FenceDevice, FileKind, PingTarget};
 use hearth_runtime::files::System;
-use hearth_types::{AutoFailback, GroupSpec, NodeName, ResourceKind, ResourceSpec, ScriptName};
+use hearth_types::{AgentClass, AutoFailback, GroupSpec, NodeName, ResourceKind, ResourceSpec, ScriptName};
 
 /// Every link, ping node, group and fence device.
-pub(crate) fn write(page: &mut Page, config: &Config, machine: &System) {
+pub(super) fn write(page: &mut Page, config: &Config, forecast: &Forecast<'_>, machine: &System) {
     let cluster = &config.cluster;
     page.heading("Heartbeat links:");
     for medium in &cluster.media {
@@ -22,7 +23,11 @@ pub(crate) fn write(page: &mut Page, config: &Config, machine: &System) {
         page.heading("Groups, each started from top to bottom:");
     }
     for group in &config.resources.groups {
-        page.put(&format!("  * {}", home(config, group))).end();
+        let line = match forecast.home(group) {
+            Some(home) => format!("{}: {}", group.id, home.text),
+            None => home(config, group).text,
+        };
+        page.put(&format!("  * {line}")).end();
         for resource in &group.resources {
             let line = format!("      {:<40} {}", resource.id.to_string(), what(resource, machine));
             page.put(&hearth_config::masked(FileKind::Haresources, &line)).end();
@@ -46,7 +51,7 @@ fn ping(target: &PingTarget) -> String {
 }
 
 /// Machines that can run a group, those that it prefers first.
-pub(crate) fn order<'a>(config: &'a Config, group: &'a GroupSpec) -> Vec<&'a NodeName> {
+fn order<'a>(config: &'a Config, group: &'a GroupSpec) -> Vec<&'a NodeName> {
     let known = &config.cluster.nodes;
     let others = known.iter().filter(|node| !group.preferred.contains(node) && !is_closed(config, group));
     let named = group.preferred.iter().filter(|node| known.contains(node));
@@ -58,7 +63,8 @@ fn is_closed(config: &Config, group: &GroupSpec) -> bool {
     group.preferred.iter().any(|node| node.is_nobody() && !config.cluster.nodes.contains(node))
 }
 
-fn home(config: &Config, group: &GroupSpec) -> String {
+/// Returns where a group of haresources will run.
+pub(super) fn home<'a>(config: &'a Config, group: &'a GroupSpec) -> Home<'a> {
     let order = order(config, group);
     let names: Vec<&str> = order.iter().map(|node| node.as_str()).collect();
     let stays = match config.resources.auto_failback {
@@ -67,7 +73,9 @@ fn home(config: &Config, group: &GroupSpec) -> String {
         AutoFailback::Off => "; stays where it is when that machine is back",
     };
     let ends = if is_closed(config, group) { ", else nowhere" } else { "" };
-    format!("on {}{ends}{stays}", names.join(", else "))
+    let text = format!("on {}{ends}{stays}", names.join(", else "));
+    let is_pinned = order.len() == 1 && is_closed(config, group);
+    Home { nodes: order, fails_back: config.resources.auto_failback == AutoFailback::On, is_pinned, text }
 }
 
 /// What a resource is on this machine, in a few words.
@@ -90,7 +98,9 @@ pub(crate) fn what(resource: &ResourceSpec, machine: &System) -> String {
             // What names a password is known by its place among the arguments.
             let all: Vec<&str> = [&resource.agent].into_iter().chain(resource.own_args()).map(String::as_str).collect();
             let all = hearth_config::masked(FileKind::Haresources, &all.join("::"));
-            let told = all.split("::").skip(1).filter(|told| !told.is_empty());
+            // Of the primitives of resources.crm, only OCF agents and scripts of resource.d receive parameters.
+            let is_told = resource.id.as_str().contains("::") || resource.class != AgentClass::Lsb;
+            let told = all.split("::").skip(1).filter(|told| is_told && !told.is_empty());
             let told = told.map(|told| format!(" {told}")).collect::<String>();
             match ScriptName::of(&resource.agent) {
                 ScriptName::Plain(name) => match machine.script(name) {

@@ -249,8 +249,8 @@ impl<'a> Change<'a> {
         }
         let sources = self.sources()?;
         let parsed = parse(&sources, &files::System::new(self.directory));
-        let (ours, others): (Vec<_>, Vec<_>) =
-            parsed.complaints.iter().filter(|it| it.level == Level::Error).partition(|it| it.file == FileKind::Crm);
+        let errors = parsed.complaints.iter().filter(|it| it.level == Level::Error || it.blocks_changes());
+        let (ours, others): (Vec<_>, Vec<_>) = errors.partition(|it| it.file == FileKind::Crm);
         for complaint in &ours {
             let place = files::place(&sources, complaint).unwrap_or((1, 1));
             self.complain(place, &complaint.title, complaint.help.as_deref().unwrap_or_default());
@@ -268,7 +268,7 @@ impl<'a> Change<'a> {
             self.complain(place, &slip.title, &format!("{help}; if only another node has it, give the order there"));
         }
         match parsed.config {
-            Some(_) if !slips.is_empty() => Err(self.refused(slips.len())),
+            Some(_) if !slips.is_empty() || !ours.is_empty() => Err(self.refused(slips.len() + ours.len())),
             Some(config) => {
                 let warnings = warnings.iter().map(|it| it.title.clone()).collect();
                 Ok(Checked { config, before: old.config, warnings })

@@ -149,23 +149,11 @@ fn show(directory: &Path, ids: &[String]) -> Result<Exit, Trouble> {
         let words: BTreeSet<&str> = definition.split([' ', '\t', '\n', ':', '\\']).collect();
         ids.iter().any(|id| words.contains(id.as_str()))
     };
-    let found: String = definitions(&text).into_iter().filter(|definition| names(definition)).collect();
+    let all = hearth_placement::definitions(&text).into_iter().map(|definition| &text[definition.lines]);
+    let found: String = all.filter(|lines| names(lines)).collect();
     if found.is_empty() {
         return Err(Trouble::new(Exit::False, format!("resources.crm names no {}", ids.join(", "))));
     }
     write_out(&found)?;
     Ok(Exit::Done)
-}
-
-/// Lines that belong together, each with its end.
-fn definitions(text: &str) -> Vec<String> {
-    let (mut all, mut goes_on) = (Vec::<String>::new(), false);
-    for line in text.split_inclusive('\n') {
-        match all.last_mut().filter(|_| goes_on) {
-            Some(last) => last.push_str(line),
-            None => all.push(line.to_owned()),
-        }
-        goes_on = line.trim_end().ends_with('\\');
-    }
-    all
 }

@@ -21,12 +21,14 @@ pub(super) fn key(definition: &Definition) -> Option<Key> {
         |word: &&String| !word.starts_with("$id") && !word.trim_end_matches(':').bytes().all(|it| it.is_ascii_digit());
     let id = match kind.as_str() {
         "node" => words[1..].iter().find(is_name),
-        "commit" | "quit" | "exit" | "end" | "bye" | "cd" | "up" | "verify" | "show" | "configure" => return None,
+        "commit" | "quit" | "exit" | "end" | "bye" | "cd" | "up" | "verify" | "show" => return None,
         word if SETTINGS.contains(&word) => {
             // A named set is another one; that of Pacemaker itself is the usual one.
             let set = words.get(1).filter(|word| word.ends_with(':') && !word.contains("options"));
             return Some(set.map_or_else(|| kind.clone(), |set| format!("{kind} {}", set.trim_end_matches(':'))));
         }
+        // Each one is a separate step, and must not replace an earlier one for the same group.
+        "modgroup" => return Some(words.join(" ")),
         "fencing_topology" => None,
         _ => words.get(1),
     };

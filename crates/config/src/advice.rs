@@ -4,9 +4,11 @@ use crate::lex::{lines, uncommented, words};
 use crate::report::{Report, warning};
 use crate::{Complaint, Config, FileKind, Sources};
 use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
-use hearth_types::{ResourceKind, ResourceSpec};
+use hearth_placement::definitions;
+use hearth_types::{ResourceKind, ResourceSpec, plain_name};
 
 /// Warnings about good files, for whoever is about to use them: what is not protected, and what Heartbeat did otherwise.
 pub fn advice(sources: &Sources, config: &Config) -> Vec<Complaint> {
@@ -16,19 +18,28 @@ pub fn advice(sources: &Sources, config: &Config) -> Vec<Complaint> {
         report.push_of(FileKind::Haresources, told.help("write a line for each: NODE ADDRESS SCRIPT..."));
     } else if config.cluster.nodes.len() > 1 {
         unfenced(sources, config, &mut report);
-        failback(sources, &mut report);
+        // `auto_failback` does not apply to resources.crm.
+        if config.resources.groups.iter().any(|group| !config.rules.names(plain_name(group.id.as_str()).0)) {
+            failback(sources, &mut report);
+        }
     }
     report.finish()
 }
 
-/// Where a resource stands in haresources.
-pub fn place_of(sources: &Sources, resource: &ResourceSpec) -> Option<Range<usize>> {
+/// Returns the file that defines a resource, and the position of its name there.
+pub fn place_of(sources: &Sources, resource: &ResourceSpec) -> (FileKind, Option<Range<usize>>) {
     let id = resource.id.as_str();
-    let text = sources.haresources.as_deref()?;
+    let text = sources.haresources.as_deref().unwrap_or("");
     let mut found = lines(text).flat_map(|(start, line)| words(uncommented(line), start, false));
-    found
-        .find(|word| word.text == id || id.strip_prefix(word.text).is_some_and(|rest| rest.starts_with('#')))
-        .map(|word| word.span)
+    let word =
+        found.find(|word| word.text == id || id.strip_prefix(word.text).is_some_and(|rest| rest.starts_with('#')));
+    let defines = |words: &[String]| {
+        words.len() > 2 && words[0].eq_ignore_ascii_case("primitive") && words[1] == plain_name(id).0
+    };
+    match definitions(sources.crm.as_deref().unwrap_or("")).into_iter().find(|it| defines(&it.words)) {
+        Some(definition) => (FileKind::Crm, Some(definition.spans[1].clone())),
+        None => (FileKind::Haresources, word.map(|word| word.span)),
+    }
 }
 
 /// R-PAIR-4: a file system that two machines mount is lost, and only a fence keeps them from it in every case.
@@ -53,9 +64,10 @@ fn unfenced(sources: &Sources, config: &Config, report: &mut Report) {
             true => "if they lose each other while both reach the ping nodes",
             false => "if every link between them fails while both live",
         };
-        let told = warning("unfenced-disk", place_of(sources, resource), title).label(when);
+        let (file, span) = place_of(sources, resource);
+        let told = warning("unfenced-disk", span, title).label(when);
         report.push_of(
-            FileKind::Haresources,
+            file,
             told.help("write fence devices (`stonith_host`, `stonith disk`), or `tiebreaker disk` with a watchdog in both machines"),
         );
     }

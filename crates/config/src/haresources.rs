@@ -293,7 +293,7 @@ impl<'a> Reader<'a> {
         if strange::is_comment(part) {
             return wrong.help("a comment begins with `#`");
         }
-        if crate::crm::is_word_of_crm(part) {
+        if hearth_placement::is_keyword(part) {
             return wrong.help("crm syntax belongs into the file resources.crm");
         }
         let wrong = wrong.help(format!("nodes of ha.cf: {known}"));

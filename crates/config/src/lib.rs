@@ -67,9 +67,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     let mut main = Report::new(FileKind::HaCf);
     let mut file = ha_cf::parse(sources, environment, &mut main);
     let mut devices = Report::new(FileKind::Crm);
-    if let Some(text) = &sources.crm {
-        crm::parse(text, environment, &mut file, &mut devices);
-    }
+    let model = sources.crm.as_ref().map(|text| crm::parse(text, environment, &mut file, &mut devices));
     if sources.ha_cf.is_some() {
         checks::check(&mut file, &mut main);
     }
@@ -81,10 +79,10 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     let mut groups = haresources::parse(sources, who, &file.defaults, environment, &mut mounts, &mut resources);
     let mut rules = Rules::default();
     let crm = sources.crm.as_deref().filter(|text| crm::runs_something(text));
-    if let Some(text) = crm {
+    if let Some((text, model)) = crm.zip(model) {
         let reader =
             haresources::Reader::new(text, sources, who, &file.defaults, environment, &mut mounts, &mut devices);
-        rules = crm::resources(text, who, reader, &mut groups);
+        rules = crm::resources(text, model, who, reader, &mut groups);
     }
     size::check(&groups, crm, &file.cluster.nodes, if rules.is_empty() { &mut resources } else { &mut devices });
     haresources::unchecked(&mut groups, &file.unchecked, sources.haresources.as_deref().unwrap_or(""), &mut main);

@@ -15,12 +15,11 @@ const NOTES_SHOWN: usize = 100;
 
 /// Kinds that say that a line is none of this file, and how such lines begin. More than [`SHOWN`] of them are one complaint:
 /// something else stands there.
-const STRANGE: [(&str, &str); 5] = [
+const STRANGE: [(&str, &str); 4] = [
     ("unknown-directive", "no directive of ha.cf"),
     ("unknown-node", "no `node` of ha.cf"),
     ("node-missing", "no `node` of ha.cf"),
     ("bad-key-number", "neither `auth` nor the number of a key"),
-    ("crm-unknown", "no word of crm syntax"),
 ];
 
 fn shown(level: Level) -> usize {
@@ -129,7 +128,18 @@ pub(crate) fn note(code: &'static str, span: impl Into<Option<Range<usize>>>, ti
     complaint(Level::Note, code, span.into(), title.to_string())
 }
 
+/// Returns the warning about something that is refused, but with which the daemon must still start.
+pub(crate) fn refusal(span: Range<usize>, title: impl ToString) -> Complaint {
+    let label = "hearthd starts, but changes to this file are refused until this is fixed";
+    warning(hearth_placement::UNSUPPORTED_OPTION, span, title).label(label)
+}
+
 impl Complaint {
+    /// Returns true if this warning lets the daemon start, but forbids a change of resources.crm that leaves its cause in place.
+    pub fn blocks_changes(&self) -> bool {
+        self.level == Level::Warning && hearth_placement::allows_start(self.code)
+    }
+
     pub(crate) fn label(mut self, text: impl ToString) -> Self {
         self.label = text.to_string();
         self

@@ -8,7 +8,6 @@ pub mod spans;
 pub use known::Secrets;
 pub use redact::redacted;
 
-use crate::crm::{Token, definitions, is_word_of_crm};
 use crate::ha_cf::canonical;
 use crate::lex::{Word, lines, words};
 use crate::report::nearest;
@@ -17,6 +16,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::IpAddr;
 use core::ops::Range;
+use hearth_placement::{Name, definitions, is_keyword};
 
 /// Parameters of fence devices that are no secret. Of all others only the name is shown.
 const OPEN: &[&str] = &[
@@ -344,13 +344,25 @@ fn of_ha_cf(text: &str) -> Vec<Range<usize>> {
 }
 
 fn of_crm(text: &str) -> Vec<Range<usize>> {
+    let all = definitions(text);
     let (mut found, mut device) = (Vec::new(), false);
-    for definition in definitions(text) {
+    for comment in spans::crm_comments(text, &all) {
+        let definition = all.get(all.partition_point(|definition| definition.lines.end <= comment.start));
+        let line_start = text[..comment.start].rfind('\n').map_or(0, |at| at + 1);
+        let follows_words = !text[line_start..comment.start].trim().is_empty();
+        // Diagnostics quote these lines. A comment after a parameter may be the end of a password, or mention it.
+        if follows_words && definition.is_some_and(|it| it.words[0].to_ascii_lowercase().starts_with("prim")) {
+            found.push(comment.start + 1..comment.end);
+        } else {
+            found.extend(elsewhere(&text[comment.clone()], comment.start));
+        }
+    }
+    for definition in all.iter().map(|definition| definition.tokens()) {
         let first = &definition[0].text;
         let names_it = first.to_ascii_lowercase().starts_with("prim");
-        device = names_it || (device && !is_word_of_crm(first));
+        device = names_it || (device && !is_keyword(first));
         if !device {
-            let raw = |token: &Token| elsewhere(&text[token.span.clone()], token.span.start);
+            let raw = |token: &Name| elsewhere(&text[token.at.clone()], token.at.start);
             found.extend(definition.iter().flat_map(raw));
             continue;
         }
@@ -361,15 +373,19 @@ fn of_crm(text: &str) -> Vec<Range<usize>> {
                 "op" | "operations" | "meta" => secret = false,
                 text if position < structure && !text.contains('=') => {}
                 _ if secret => {
-                    let raw = &text[token.span.clone()];
-                    found.extend(elsewhere(raw, token.span.start));
-                    found.push(parameter(&Word { text: raw, span: token.span.clone() }));
+                    let raw = &text[token.at.clone()];
+                    found.extend(elsewhere(raw, token.at.start));
+                    found.push(parameter(&Word { text: raw, span: token.at.clone() }));
                 }
-                _ => found.extend(elsewhere(&text[token.span.clone()], token.span.start)),
+                _ => found.extend(elsewhere(&text[token.at.clone()], token.at.start)),
             }
         }
     }
-    found
+    // A quoted value may continue on the next line, and masking must keep the line break.
+    let by_line = |span: Range<usize>| {
+        lines(&text[span.clone()]).map(move |(at, line)| span.start + at..span.start + at + line.len())
+    };
+    found.into_iter().flat_map(by_line).collect()
 }
 
 /// A word as it may be repeated in a complaint: of `name=value` the name.

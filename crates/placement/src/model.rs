@@ -55,6 +55,8 @@ pub struct Properties {
     pub fencing: Option<bool>,
     /// `placement-strategy`.
     pub strategy: Strategy,
+    /// `default-action-timeout`, if it is the source of the default timeout in [`Model::operations`].
+    pub action_timeout: Option<Duration>,
 }
 
 /// What utilization means.

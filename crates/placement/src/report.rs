@@ -1,6 +1,6 @@
 //! What there is to say about a file, each with its place.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -9,6 +9,17 @@ pub(crate) use hearth_types::slip::nearest;
 
 /// Complaints of one kind that are told one by one; of the others only the number is.
 const SHOWN: usize = 20;
+
+/// The code of a diagnostic about an option or word that Hearth refuses, but can ignore in order to start.
+pub const UNSUPPORTED_OPTION: &str = "unsupported-option";
+/// The code of a diagnostic about a character that pasting has probably altered.
+pub(crate) const PASTED_CHARACTER: &str = "pasted-character";
+
+/// Returns true if a refusal with this code only blocks configuration changes. A node must still start with a file that its
+/// cluster is already running, or an upgrade would take the node down.
+pub fn allows_start(code: &str) -> bool {
+    matches!(code, UNSUPPORTED_OPTION | PASTED_CHARACTER)
+}
 
 /// How bad.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,6 +63,8 @@ pub struct Complaint {
 pub(crate) struct Report {
     all: Vec<Complaint>,
     kinds: BTreeMap<&'static str, (usize, Option<Complaint>)>,
+    /// The subjects of the notes about options that have no effect.
+    pub(crate) noted: BTreeSet<(&'static str, &'static str)>,
 }
 
 impl Report {
@@ -84,10 +97,12 @@ impl Report {
         self.push(Level::Note, code, at, title, help);
     }
 
-    /// A note that one line is enough for, however often there is a reason.
-    pub(crate) fn note_once(&mut self, code: &'static str, at: &Range<usize>, title: &str, help: &str) {
-        if !self.kinds.contains_key(code) {
-            self.note(code, at, title, help);
+    /// Notes that a harmless option has no effect, once for each `subject`: the option's name and its note. The table limits
+    /// the number of these notes, so all of them are shown.
+    pub(crate) fn no_effect(&mut self, subject: (&'static str, &'static str), at: &Range<usize>, title: String) {
+        if self.noted.insert(subject) {
+            let (level, help) = (Level::Note, String::new());
+            self.all.push(Complaint { level, code: "no-effect", at: at.clone(), title, help });
         }
     }
 

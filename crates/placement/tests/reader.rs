@@ -170,15 +170,15 @@ fn what_is_wrong_is_said_with_its_place() {
         order o Mandatry: www db\nprimitve x Dummy\nprimitive y Dummy --group HA\nprimitive z Dummy params a=\"open\n\
         rsc_ticket t T: db\nlocation d db rule -inf: date gt 2026-01-01\ncolocation k inf: ( www db\nproperty stonith-enabld=true\n";
     let wanted = [
-        "1:46 `timout` means nothing: did you mean `timeout`?",
-        "2:25 `target-role=Strated`: Started, Stopped, Promoted or Unpromoted is wanted",
+        "1:46 unknown option `timout`; did you mean `timeout`?",
+        "2:25 `target-role=Strated` is invalid: expected Started, Stopped, Promoted or Unpromoted",
         "3:11 there is a `www` already, in line 1",
         "4:13 there is no resource `wwv`; did you mean `www`?",
         "5:14 a score is missing",
         "6:12 there is no resource `dbb`; did you mean `db`?",
         "7:15 a score is missing before `n1`",
         "8:9 `Mandatry` is no kind of order",
-        "9:1 `primitve` is nothing of crm syntax; did you mean `primitive`?",
+        "9:1 unknown crm keyword `primitve`; did you mean `primitive`?",
         "10:19 `--group` is an option of pcs, not crm syntax",
         "11:26 these quotes have no end: \"",
         "12:1 tickets are not in Hearth: it runs one cluster, not several sites",

@@ -6,7 +6,7 @@ use crate::log::Opened;
 use crate::media::{self, Ready};
 use crate::messages::{MayReload, News, Post, Reloaded};
 use crate::self_fence::Trigger;
-use crate::setup::{DaemonError, Folders, parsed, ring, sources};
+use crate::setup::{DaemonError, Folders, evaluated, parsed, ring, sources};
 use crate::signers::keys_gone;
 use crate::sys;
 use crate::sys::STACK;
@@ -64,7 +64,13 @@ impl Fresh {
             Some(change) => Some(edited(folders, node, old, change, &mut sources)?),
             None => None,
         };
-        let (config, notes) = parsed(&sources, folders).map_err(of_a_reload)?;
+        let read = hearth_config::parse(&sources, &files::System::new(&folders.config));
+        let blockers: Vec<_> = read.complaints.iter().filter(|complaint| complaint.blocks_changes()).cloned().collect();
+        let (config, notes) = evaluated(&sources, read).map_err(of_a_reload)?;
+        // `hearth configure` checks its own changes, and a node must accept the file that its cluster has agreed on.
+        if edit.is_none() && config.rules.digest() != old.rules.digest() && !blockers.is_empty() {
+            return Err(DaemonError::Configuration(files::render(&sources, &blockers, false)));
+        }
         hidden::learn_files(&config);
         if let Some(Edit::List(change)) = edit
             && config.cluster.nodes != change.applied_to(&old.cluster.nodes)

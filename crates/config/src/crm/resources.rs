@@ -1,17 +1,16 @@
 //! What is to run by resources.crm, as groups of the record, and what is wished for their places.
 
-use super::shared::of_words;
-use super::{Token, definitions};
+use super::crm_digest;
 use crate::haresources::{Nodes, Param, Reader};
 use crate::lex::Word;
-use crate::report::{Report, error, note, warning};
+use crate::report::{Report, error, warning};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::time::Duration;
 use hearth_placement::{
-    Agent, Complaint, Constraint, Level, Meta, Model, Operation, Primitive, Role, Rules, Unit, Wish,
+    Agent, Constraint, Definition, Meta, Model, Name, Operation, Primitive, Role, Rules, Unit, Wish, definitions,
 };
 use hearth_types::{
     AgentClass, GroupId, GroupSpec, NodeName, OpTimeouts, ResourceId, ResourceSpec, copy_name, promoted_name,
@@ -22,14 +21,18 @@ const AGENTS: [&str; 2] = ["unknown-script", "foreign-resource"];
 
 /// Whether a file has anything to run beside fence devices.
 pub(crate) fn runs_something(text: &str) -> bool {
-    definitions(text).iter().any(|words| runs(words))
+    definitions(text).iter().any(runs)
 }
 
-fn runs(words: &[Token]) -> bool {
-    words[0].text.eq_ignore_ascii_case("primitive") && words.get(2).is_some_and(|class| !is_device(&class.text))
+fn is_primitive(definition: &Definition) -> bool {
+    definition.words[0].eq_ignore_ascii_case("primitive")
 }
 
-fn is_device(class: &str) -> bool {
+pub(super) fn runs(definition: &Definition) -> bool {
+    is_primitive(definition) && definition.words.get(2).is_some_and(|class| !is_device(class))
+}
+
+pub(super) fn is_device(class: &str) -> bool {
     class.get(..8).is_some_and(|begin| begin.eq_ignore_ascii_case("stonith:"))
 }
 
@@ -39,14 +42,14 @@ pub(super) struct Devices {
 }
 
 impl Devices {
-    pub(super) fn of(all: &[Vec<Token>]) -> Devices {
-        let devices = all.iter().filter(|words| words[0].text.eq_ignore_ascii_case("primitive") && !runs(words));
-        Devices { names: devices.filter_map(|words| words.get(1)).map(|id| id.text.clone()).collect() }
+    pub(super) fn of(all: &[Definition]) -> Devices {
+        let devices = all.iter().filter(|it| is_primitive(it) && it.words.get(2).is_some_and(|class| is_device(class)));
+        Devices { names: devices.map(|device| device.words[1].clone()).collect() }
     }
 
-    pub(super) fn are_meant(&self, words: &[Token]) -> bool {
-        let named = |at: usize| words.get(at).is_some_and(|word| self.names.contains(&word.text));
-        match words[0].text.to_ascii_lowercase().as_str() {
+    pub(super) fn are_meant(&self, Definition { words, .. }: &Definition) -> bool {
+        let named = |at: usize| words.get(at).is_some_and(|word| self.names.contains(word));
+        match words[0].to_ascii_lowercase().as_str() {
             "primitive" => named(1),
             "location" | "clone" => named(2),
             "fencing_topology" => true,
@@ -56,15 +59,17 @@ impl Devices {
 }
 
 /// Adds its groups to those of haresources, and gives the rules by which they are placed.
-pub(crate) fn resources(text: &str, nodes: Nodes<'_>, mut reader: Reader<'_>, groups: &mut Vec<GroupSpec>) -> Rules {
-    let all = definitions(text);
-    let devices = Devices::of(&all);
-    let spans: Vec<_> = all.iter().filter(|words| devices.are_meant(words)).map(|words| range(words)).collect();
-    let (mut model, complaints) = hearth_placement::read(text);
-    for complaint in complaints.into_iter().filter(|it| !spans.iter().any(|span| span.contains(&it.at.start))) {
-        reader.report.push(as_ours(complaint));
-    }
-    model.units.retain(|unit| unit.members.iter().all(|member| member.agent.class != "stonith"));
+pub(crate) fn resources(
+    text: &str,
+    model: Model,
+    nodes: Nodes<'_>,
+    mut reader: Reader<'_>,
+    groups: &mut Vec<GroupSpec>,
+) -> Rules {
+    let all: Vec<Vec<Name>> = definitions(text).iter().map(Definition::tokens).collect();
+    // All nodes must derive the same resources whatever their version, so `default-action-timeout` is only in the model.
+    let timeout = model.operations.timeout.filter(|_| model.properties.action_timeout.is_none());
+    let operations = Operation { timeout, ..model.operations.clone() };
     let beyond = model.beyond_hearthd();
     for beyond in &beyond {
         let complaint = if beyond.is_refused { error } else { warning };
@@ -73,14 +78,14 @@ pub(crate) fn resources(text: &str, nodes: Nodes<'_>, mut reader: Reader<'_>, gr
     }
     unknown_nodes(&model, nodes, reader.report);
     let beside = groups.clone();
-    let by_id: BTreeMap<usize, &[Token]> =
-        all.iter().filter_map(|words| Some((words.get(1)?.span.start, words.as_slice()))).collect();
+    let by_id: BTreeMap<usize, &[Name]> =
+        all.iter().filter_map(|words| Some((words.get(1)?.at.start, words.as_slice()))).collect();
     for unit in &model.units {
         let meta = unit.meta(&model.defaults);
         let clone = unit.clone.as_ref().map(|_| &meta);
         let build = |member: &Primitive| {
             let tokens = by_id.get(&member.id.at.start).copied().unwrap_or_default();
-            spec(member, tokens, clone, &model.operations, &mut reader)
+            spec(member, tokens, clone, &operations, &mut reader)
         };
         // Collected first, so that one refused member does not hide the errors of the next.
         let specs: Vec<Option<ResourceSpec>> = unit.running(&model.defaults).iter().map(build).collect();
@@ -90,19 +95,19 @@ pub(crate) fn resources(text: &str, nodes: Nodes<'_>, mut reader: Reader<'_>, gr
             None => {
                 groups.push(GroupSpec { id: unit.id().text.as_str().into(), preferred: Vec::new(), resources: specs })
             }
-            Some(_) => copies(unit, &meta, &specs, &model.operations, nodes, groups),
+            Some(_) => copies(unit, &meta, &specs, &operations, nodes, groups),
         }
     }
     point_at_agents(&all, reader.report);
-    Rules::new(model, of_words(&all, &devices))
+    Rules::new(model, crm_digest(text))
 }
 
 /// Complaints of an agent carry the place of its resource: they are to point at the agent.
-fn point_at_agents(all: &[Vec<Token>], report: &mut Report) {
+fn point_at_agents(all: &[Vec<Name>], report: &mut Report) {
     for complaint in report.complaints.iter_mut().filter(|it| AGENTS.contains(&it.code)) {
-        let is_it = |words: &&Vec<Token>| words.len() > 2 && Some(&words[1].span) == complaint.span.as_ref();
+        let is_it = |words: &&Vec<Name>| words.len() > 2 && Some(&words[1].at) == complaint.span.as_ref();
         if let Some(words) = all.iter().find(is_it) {
-            complaint.span = Some(words[2].span.clone());
+            complaint.span = Some(words[2].at.clone());
         }
     }
 }
@@ -115,19 +120,6 @@ fn stands_in_both(unit: &Unit, specs: &[ResourceSpec], beside: &[GroupSpec], rep
         let title = format!("`{}` is in haresources already, as `{}`", member.id.text, other.id);
         report.push(error("owned-twice", member.id.at.clone(), title).help("remove one of the two"));
     }
-}
-
-fn range(words: &[Token]) -> core::ops::Range<usize> {
-    words[0].span.start..words[words.len() - 1].span.end
-}
-
-fn as_ours(complaint: Complaint) -> crate::Complaint {
-    let ours = match complaint.level {
-        Level::Note => note,
-        Level::Unsupported | Level::Error => error,
-    };
-    let ours = ours(complaint.code, complaint.at, complaint.title);
-    if complaint.help.is_empty() { ours } else { ours.help(complaint.help) }
 }
 
 /// A location for a machine that does not exist wishes nothing.
@@ -163,13 +155,13 @@ fn name_of(agent: &Agent) -> String {
 /// Builds the resource of a primitive. `tokens` is its definition, and `clone` the meta attributes of the clone around it.
 fn spec(
     member: &Primitive,
-    tokens: &[Token],
+    tokens: &[Name],
     clone: Option<&Meta>,
     defaults: &Operation,
     reader: &mut Reader<'_>,
 ) -> Option<ResourceSpec> {
     let word = Word { text: &member.id.text, span: member.id.at.clone() };
-    let spans: BTreeMap<&str, _> = tokens.iter().rev().map(|token| (token.text.as_str(), &token.span)).collect();
+    let spans: BTreeMap<&str, _> = tokens.iter().rev().map(|token| (token.text.as_str(), &token.at)).collect();
     let param = |text: String| {
         // A parameter from a template is not among the tokens.
         let span = spans.get(text.as_str()).map_or(&word.span, |span| *span).clone();
@@ -188,14 +180,14 @@ fn spec(
 }
 
 /// Warns about `op monitor OCF_CHECK_LEVEL=N` on a native resource, whose monitor has only one depth.
-fn warn_of_monitor_depth(tokens: &[Token], report: &mut Report) {
+fn warn_of_monitor_depth(tokens: &[Name], report: &mut Report) {
     for token in tokens.iter().skip_while(|token| token.text != "op") {
         let Some((name @ ("OCF_CHECK_LEVEL" | "depth"), level)) = token.text.split_once('=') else { continue };
         if level.parse::<u32>().is_ok_and(|level| level > 0) {
             let title = format!("`{name}` has no effect: the native agent has only one kind of monitor");
             let help =
                 format!("to run the real agent and its deeper monitor, write OCF_CHECK_LEVEL={level} under `params`");
-            report.push(warning("ignored-parameter", token.span.clone(), title).help(help));
+            report.push(warning("ignored-parameter", token.at.clone(), title).help(help));
         }
     }
 }

@@ -1,42 +1,47 @@
 //! resources.crm as all nodes share it. Fence devices stay on each machine: their passwords travel over no network.
 
 use super::resources::{Devices, runs_something};
-use super::{Token, definitions};
 use crate::digest::Fnv;
+use crate::lex::lines;
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::ops::Range;
+use hearth_placement::{Definition, definitions, split_words};
 
 /// Equal where two files want the same to run; zero where nothing is to run.
+///
+/// Nodes of different versions compare this value, so it does not depend on how the lexer finds definitions. It covers the
+/// words of each logical line, including prompts and trailing comments.
 pub fn crm_digest(text: &str) -> u64 {
-    let all = definitions(text);
-    if runs_something(text) { of_words(&all, &Devices::of(&all)) } else { 0 }
-}
-
-pub(super) fn of_words(all: &[Vec<Token>], devices: &Devices) -> u64 {
+    if !runs_something(text) {
+        return 0;
+    }
+    let (shared, mut logical_lines) = (without_devices(text), Vec::from([Vec::new()]));
+    for line in lines(&shared).map(|(_, line)| line.trim()).filter(|line| !line.starts_with('#')) {
+        let continued = line.strip_suffix('\\');
+        logical_lines.last_mut().into_iter().for_each(|words| words.extend(split_words(continued.unwrap_or(line))));
+        if continued.is_none() {
+            logical_lines.push(Vec::new());
+        }
+    }
     let mut hash = Fnv::new();
-    for words in all.iter().filter(|words| !devices.are_meant(words)) {
-        hash.texts(words.iter().map(|word| word.text.as_str()));
+    for words in logical_lines.iter().filter(|words| !words.is_empty()) {
+        hash.texts(words.iter().map(String::as_str));
     }
     hash.value()
 }
 
-/// Lines of each definition that is a fence device or names one, with its words.
-fn of_devices(text: &str) -> Vec<(Range<usize>, Vec<Token>)> {
-    let all = definitions(text);
+/// Returns each definition that is a fence device or names one.
+fn of_devices(text: &str) -> Vec<Definition> {
+    let mut all = definitions(text);
     let devices = Devices::of(&all);
-    let lines = |words: &[Token]| {
-        let (begin, end) = (words[0].span.start, words[words.len() - 1].span.end);
-        let begin = text[..begin].rfind('\n').map_or(0, |at| at + 1);
-        begin..text[end..].find('\n').map_or(text.len(), |at| end + at + 1)
-    };
-    all.into_iter().filter(|words| devices.are_meant(words)).map(|words| (lines(&words), words)).collect()
+    all.retain(|definition| devices.are_meant(definition));
+    all
 }
 
 /// The text without fence devices.
 pub fn without_devices(text: &str) -> String {
     let (mut rest, mut from) = (String::new(), 0);
-    for (lines, _) in of_devices(text) {
+    for Definition { lines, .. } in of_devices(text) {
         rest.push_str(text.get(from..lines.start).unwrap_or_default());
         from = from.max(lines.end);
     }
@@ -46,7 +51,7 @@ pub fn without_devices(text: &str) -> String {
 /// A text without fence devices, with those of another one behind it.
 pub fn with_devices_of(shared: &str, own: &str) -> String {
     let mut text = String::from(shared);
-    for (lines, _) in of_devices(own) {
+    for Definition { lines, .. } in of_devices(own) {
         if !text.is_empty() && !text.ends_with('\n') {
             text.push('\n');
         }
@@ -57,13 +62,9 @@ pub fn with_devices_of(shared: &str, own: &str) -> String {
 
 /// Where a text defines a fence device that the other one has not, or has in another way: its place, and the name.
 pub fn other_device(text: &str, own: &str) -> Option<(usize, String)> {
-    let words = |all: Vec<(Range<usize>, Vec<Token>)>| -> Vec<Vec<String>> {
-        all.into_iter().map(|(_, words)| words.into_iter().map(|word| word.text).collect()).collect()
-    };
-    let known = words(of_devices(own));
-    let is_new = |words: &[Token]| !known.iter().any(|known| known.iter().eq(words.iter().map(|word| &word.text)));
-    let (_, words) = of_devices(text).into_iter().find(|(_, words)| is_new(words))?;
-    Some((words[0].span.start, words.get(1).map_or_else(String::new, |id| id.text.clone())))
+    let known = of_devices(own);
+    let other = of_devices(text).into_iter().find(|definition| known.iter().all(|it| it.words != definition.words))?;
+    Some((other.spans[0].start, other.words.get(1).cloned().unwrap_or_default()))
 }
 
 #[cfg(test)]

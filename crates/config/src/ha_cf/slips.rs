@@ -2,9 +2,9 @@
 
 use super::names::DIRECTIVES;
 use super::{Reader, canonical};
+use crate::Complaint;
 use crate::lex::Word;
 use crate::report::error;
-use crate::{Complaint, crm};
 use alloc::borrow::ToOwned;
 use alloc::format;
 use alloc::string::String;
@@ -77,7 +77,7 @@ impl Reader<'_> {
 pub(super) fn another_file<'a>(first: &Word<'_>, begins: impl Iterator<Item = &'a str> + Clone) -> Complaint {
     let is_of = |names: &[&str]| begins.clone().any(|word| names.contains(&word));
     let other = OTHERS.iter().find(|(_, names)| is_of(names)).map(|(file, _)| (*file).to_owned());
-    let crm = || begins.clone().all(crm::is_word_of_crm).then(|| "resources.crm".to_owned());
+    let crm = || begins.clone().all(hearth_placement::is_keyword).then(|| "resources.crm".to_owned());
     let looks = other.or_else(crm).map_or_else(String::new, |file| format!("it looks like {file}; "));
     let wrong = error("another-file", first.span.clone(), "no line of this file begins with a directive of ha.cf");
     wrong.help(format!("{looks}least that is needed: node NAME NAME, and a medium such as bcast eth0"))

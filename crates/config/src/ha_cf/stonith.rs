@@ -3,7 +3,7 @@
 use super::{Reader, no_address};
 use crate::letters::{invisible, unreadable};
 use crate::lex::{Word, whole};
-use crate::report::{Report, error, note, warning};
+use crate::report::{Report, error, nearest, note, warning};
 use crate::secret::{is_identifier, is_open};
 use crate::span;
 use crate::{Complaint, Environment, FenceDevice, FenceKind, FenceSettings, FileKind, quotes};
@@ -13,6 +13,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::ops::Range;
+use hearth_placement::{Context, Lookup, Support};
 use hearth_types::NodeName;
 
 /// A device as it is written, before nodes are known.
@@ -32,8 +33,6 @@ pub(crate) struct WrittenDevice {
 const TARGETS: [(&str, bool); 4] =
     [("pcmk_host_map", false), ("pcmk_host_list", false), ("hostlist", true), ("hostname", true)];
 
-/// Actions that can have a time, a word and a number of tries of their own.
-const ACTIONS: [&str; 6] = ["off", "reboot", "on", "monitor", "status", "list"];
 /// As often as anybody tried an action.
 const TRIES_MAX: u32 = 100;
 
@@ -284,19 +283,37 @@ fn settle(
     span: Range<usize>,
     report: &mut Report,
 ) -> Option<()> {
-    let of = name.rsplit_once('_').filter(|(action, _)| ACTIONS.contains(action));
+    let option = format!("pcmk_{name}");
+    let refusal = match Context::Fence.lookup(&option, value) {
+        Lookup::Found(row) => match row.support {
+            Support::Obeyed { .. } => None,
+            Support::Harmless { note: text } => {
+                report.push(note("no-effect", span, format!("`{option}` has no effect: {text}")));
+                return Some(());
+            }
+            Support::Refused { remedy } => {
+                Some(error("bad-stonith", span.clone(), format!("`{option}={value}` is not supported")).help(remedy))
+            }
+        },
+        Lookup::InvalidValue { expected, .. } => {
+            let title = format!("`{option}={value}` is invalid: expected {expected}");
+            Some(error("bad-stonith", span.clone(), title).help("correct the value, or remove the parameter"))
+        }
+        Lookup::UnknownName => {
+            let wrong = error("unsupported-stonith", span.clone(), format!("unknown parameter `{option}`"));
+            let meant = nearest(&option, Context::Fence.rows().flat_map(|row| row.names).copied());
+            let help = meant.map(|meant| format!("did you mean `{meant}`?"));
+            Some(wrong.help(help.unwrap_or_else(|| "hearth-crm(7) lists the pcmk_ parameters".into())))
+        }
+    };
+    if let Some(refusal) = refusal {
+        report.push(refusal);
+        return None;
+    }
     let key = |action: &str| action.to_owned();
-    let (what, help) = match (name, of) {
+    let (what, help) = match (name, name.rsplit_once('_')) {
         ("host_argument", _) if !value.is_empty() => {
             settings.argument = Some(value.to_owned());
-            return Some(());
-        }
-        // Said by the list itself.
-        ("host_check", _) if value.eq_ignore_ascii_case("static-list") => return Some(()),
-        ("host_check", _) => ("is `static-list` here", "name the machines with pcmk_host_list or pcmk_host_map"),
-        ("delay_base" | "delay_max" | "action_limit", _) => {
-            let title = format!("`pcmk_{name}` is not needed: two nodes that could fence each other take turns");
-            report.push(note("replaced", span, title));
             return Some(());
         }
         (_, Some((action, "timeout"))) => match span::parse(value).filter(|(time, _)| !time.is_zero()) {
@@ -313,20 +330,11 @@ fn settle(
             }
             _ => ("is how often the action is tried", "write a number from 1 to 100"),
         },
-        // What turns a machine off must say that it is off: another word would prove something else.
-        (_, Some(("off", "action"))) if value == "off" => return Some(()),
-        (_, Some(("off", "action"))) => ("is `off`", "another order does not prove that the node is off"),
         (_, Some((action, "action"))) if !value.is_empty() => {
             settings.words.insert(key(action), value.to_owned());
             return Some(());
         }
-        _ => {
-            let wrong = error("unsupported-stonith", span, format!("`pcmk_{name}` is not supported"));
-            let help = "known are pcmk_host_list, pcmk_host_map, pcmk_host_argument, and for each action \
-                        pcmk_ACTION_timeout, pcmk_ACTION_retries and pcmk_ACTION_action";
-            report.push(wrong.help(help));
-            return None;
-        }
+        _ => ("has no value", "write a value, or remove the parameter"),
     };
     report.push(error("bad-stonith", span, format!("`pcmk_{name}` {what}")).help(help));
     None

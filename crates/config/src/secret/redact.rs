@@ -1,14 +1,13 @@
 //! Copies of the configuration files that may leave the node.
 
 use super::spans::{crm_comments, in_definition, mask};
-use crate::crm::is_word_of_crm;
 use crate::ha_cf::canonical;
 use crate::lex::{Word, lines, words};
 use crate::{FileKind, quotes};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
-use hearth_placement::definitions;
+use hearth_placement::{definitions, is_keyword};
 
 /// Returns a copy of a file that has only recognized statements, with their secrets masked. Line numbers are preserved.
 ///
@@ -63,7 +62,7 @@ fn in_crm(text: &str) -> Vec<Range<usize>> {
     let mut found = Vec::new();
     for definition in definitions(text) {
         // Outside of a rule, `#word` is a comment that lacks its space.
-        let mut is_unknown = !is_word_of_crm(&definition.words[0]);
+        let mut is_unknown = !is_keyword(&definition.words[0]);
         let mut in_rule = false;
         for ((word, span), secrets) in
             definition.words.iter().zip(definition.spans).zip(in_definition(&definition.words))

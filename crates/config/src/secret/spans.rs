@@ -148,7 +148,8 @@ pub fn in_definition(words: &[String]) -> Vec<Vec<Range<usize>>> {
 
 /// Finds the comments of a text in crm syntax, each from its `#` to the end of its line.
 pub fn crm_comments(text: &str, definitions: &[Definition]) -> Vec<Range<usize>> {
-    let spans: Vec<&Range<usize>> = definitions.iter().flat_map(|definition| &definition.spans).collect();
+    let spans: Vec<&Range<usize>> =
+        definitions.iter().flat_map(|it| core::iter::once(&it.prompt).chain(&it.spans)).collect();
     let is_in_word =
         |at: usize| spans.get(spans.partition_point(|span| span.end <= at)).is_some_and(|span| span.start <= at);
     let comment = |(start, line): (usize, &str)| {

@@ -77,7 +77,7 @@ fn the_case_of_letters_changes_nothing() {
     ] {
         assert!(fenced(&crm.replace(from, to)) == fenced(crm), "{to}");
     }
-    assert_eq!(codes(&read_with(BASE, "", KEYS, Some(&crm.replace("=true", "=maybe")))), ["bad-crm"]);
+    assert_eq!(codes(&read_with(BASE, "", KEYS, Some(&crm.replace("=true", "=maybe")))), ["bad-value"]);
 }
 
 /// Harm: a bridge that comes up after hearthd ends it for good; web servers, mail servers and their spares cannot share one

@@ -159,14 +159,12 @@ fn a_slip_in_crm_syntax_hides_behind_what_follows_from_it() {
         ("ip=10.0.0.1", "ip=10.0.0.1,", "bad-stonith", "blanks alone"),
         ("params", "param", "bad-stonith", "write: params"),
         ("password=geheim", "password=\"geheim", "open-quotes", "quotes"),
-        ("primitive a", "// power\nprimitive a", "crm-unknown", "begins with `#`"),
-        ("primitive a", "configure\nprimitive a", "crm-unknown", "remove the line"),
-        ("primitive a", "crm(live)configure# primitive a", "crm-unknown", "remove the prompt"),
+        ("primitive a", "// power\nprimitive a", "unknown-word", "begins with `#`"),
     ] {
         let parsed = read_with(BASE, "", KEYS, Some(&good.replacen(from, to, 1)));
         let found = errors(&parsed);
         assert!(found.first().is_some_and(|it| it.0 == code && it.1.contains(way_out)), "{to}: {found:?}");
-        assert!(found.len() == 1 || to.contains("live"), "{to}: one is enough: {found:?}");
+        assert!(found.len() == 1, "{to}: one is enough: {found:?}");
     }
     let xml = errors(&read_with(BASE, "", KEYS, Some("<cib>\n</cib>\n")));
     assert!(xml[0].1.contains("to-crm"), "{xml:?}");

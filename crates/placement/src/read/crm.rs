@@ -2,28 +2,26 @@
 
 use super::draft::{Draft, Element, as_promotable};
 use super::values::{Setting, agent, boolean};
-use super::words::{KEYWORDS, SHELL, definitions, is_unreadable};
-use super::{constraint, settings};
+use super::words::{SHELL, is_unreadable};
+use super::{constraint, pasted, settings};
 use crate::model::{Meta, Name, Node, Operation, Pairs, Primitive, Shell};
-use crate::report::nearest;
+use crate::options::{Context, Lookup, Support};
+use crate::report::UNSUPPORTED_OPTION;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 
 /// Words that begin a part of a definition.
-const SECTIONS: [&str; 8] = ["params", "meta", "utilization", "operations", "op", "attributes", "op_params", "op_meta"];
+pub(super) const SECTIONS: [&str; 8] =
+    ["params", "meta", "utilization", "operations", "op", "attributes", "op_params", "op_meta"];
 
-/// Fills the draft from crm syntax.
-pub(super) fn read(draft: &mut Draft<'_>) {
-    let all = definitions(draft.text, &mut draft.report);
+/// Fills the draft from the definitions of a text, each of which has at least one word.
+pub(super) fn read(draft: &mut Draft<'_>, all: Vec<Vec<Name>>) {
     let mut templates: BTreeMap<String, Primitive> = BTreeMap::new();
     let mut later = Vec::new();
-    for mut words in all {
-        let is_prompt = |word: &str| word == "crm" || word == "configure" || word.ends_with('#');
-        let prompt = words.iter().take(3).take_while(|word| is_prompt(&word.text)).count();
-        words.drain(..prompt);
-        if words.is_empty() || is_spoilt(draft, &words) {
+    for words in all {
+        if is_spoilt(draft, &words) {
             continue;
         }
         if words[0].text.eq_ignore_ascii_case("rsc_template") {
@@ -34,7 +32,7 @@ pub(super) fn read(draft: &mut Draft<'_>) {
             later.push(words);
         }
     }
-    let (mut shell, mut changes) = (None, Vec::new());
+    let (mut shell, mut changes, mut unknown) = (None, Vec::new(), Vec::new());
     for words in later {
         let (name, rest) = (&words[0], &words[1..]);
         match name.text.to_ascii_lowercase().as_str() {
@@ -78,9 +76,10 @@ pub(super) fn read(draft: &mut Draft<'_>) {
                 draft.keeps_order = true;
                 shell.get_or_insert(name.clone());
             }
-            word => unknown(draft, name, word),
+            _ => unknown.push(words),
         }
     }
+    pasted::report_unknown(&unknown, &mut draft.report);
     for words in &changes {
         change_group(draft, &words[0], &words[1..]);
     }
@@ -88,17 +87,6 @@ pub(super) fn read(draft: &mut Draft<'_>) {
         let title = format!("`{}` is a command of the shell, no configuration", word.text);
         draft.report.note("shell", &word.at, title, "");
     }
-}
-
-fn unknown(draft: &mut Draft<'_>, name: &Name, word: &str) {
-    if draft.report.counts("unknown-word") {
-        return;
-    }
-    let title = match nearest(word, KEYWORDS.into_iter()) {
-        Some(meant) => format!("`{}` is nothing of crm syntax; did you mean `{meant}`?", name.text),
-        None => "this line begins with nothing of crm syntax".to_string(),
-    };
-    draft.report.error("unknown-word", &name.at, title, "a definition that goes on in the next line ends with \\");
 }
 
 /// Words that cannot be what is seen of them.
@@ -142,8 +130,17 @@ pub(super) fn options<'w>(draft: &mut Draft<'_>, words: &'w [Name]) -> Vec<Setti
     let mut words = words.iter();
     while let Some(word) = words.next() {
         match word.text.split_once('=') {
-            Some(("$id" | "$id-ref" | "description", _)) => {}
+            Some(("$id", _)) => {}
+            Some(("$id-ref", _)) => {
+                let help = "write the referenced options here, or share them through an rsc_template";
+                draft.report.unsupported(UNSUPPORTED_OPTION, &word.at, "`$id-ref` is not supported", help);
+            }
+            Some((name @ "description", value)) => {
+                Setting { name, value, at: word.at.clone() }.check(Context::Resource, &mut draft.report);
+            }
             Some((name, value)) if !name.is_empty() => found.push(Setting { name, value, at: word.at.clone() }),
+            // The score that ranks this set among the others.
+            _ if word.text.ends_with(':') && words.as_slice().first().is_some_and(|next| next.text == "rule") => {}
             _ if word.text == "rule" => {
                 let title = "rules inside of a resource are not in Hearth";
                 draft.report.unsupported("rule", &word.at, title, "write one resource for each value, with a location");
@@ -217,23 +214,16 @@ fn primitive(draft: &mut Draft<'_>, words: &[Name], templates: &BTreeMap<String,
         },
     };
     primitive.id = id.clone();
+    // The daemon discards the notes about a fence device, so they must not suppress the same note about a resource.
+    let noted = (primitive.agent.class == "stonith").then(|| draft.report.noted.clone());
     for (section, words) in sections(&words[3..], "params") {
         match section {
-            "op" => {
-                let Some((action, words)) = words.split_first() else { continue };
-                if action.text.contains('=') {
-                    let title = format!("`op` needs an action before `{}`", action.text);
-                    draft.report.error("incomplete", &action.at, title, "write: op monitor interval=10s timeout=20s");
-                    continue;
-                }
-                let mut operation = Operation { action: action.text.clone(), ..Operation::default() };
-                for option in options(draft, words) {
-                    option.operation(&mut operation, &mut draft.report);
-                }
-                primitive.operations.push(operation);
-            }
+            "op" => primitive.operations.extend(operation(draft, words)),
+            "op_params" | "op_meta" => extend_operation(draft, primitive.operations.last_mut(), words),
             "meta" => {
-                options(draft, words).iter().for_each(|option| option.meta(&mut primitive.meta, &mut draft.report))
+                for option in options(draft, words) {
+                    option.meta(Context::Resource, &mut primitive.meta, &mut draft.report);
+                }
             }
             "utilization" => {
                 let options = options(draft, words);
@@ -243,24 +233,99 @@ fn primitive(draft: &mut Draft<'_>, words: &[Name], templates: &BTreeMap<String,
             }
             "params" => {
                 // What a template says is overruled.
-                let given = pairs(options(draft, words));
+                let given = options(draft, words);
+                check_parameters(draft, &primitive, &given);
+                let given = pairs(given);
                 let names: BTreeSet<&str> = given.iter().map(|(name, _)| name.as_str()).collect();
                 primitive.params.retain(|(name, _)| !names.contains(name.as_str()));
                 primitive.params.extend(given);
             }
-            _ => _ = options(draft, words),
+            _ => refuse_all(draft, words, "write it after `params`, `meta` or `op ACTION`"),
         }
     }
+    if let Some(noted) = noted {
+        draft.report.noted = noted;
+    }
+    primitive.operations.retain(|operation| !operation.action.is_empty());
     Some(primitive)
 }
 
-/// Meta attributes of a group or clone; of a clone, parameters are such too.
-fn shell(draft: &mut Draft<'_>, id: &Name, words: &[Name], is_clone: bool) -> Shell {
+/// Reports parameters that the agent does not receive, or that were meant as meta attributes.
+fn check_parameters(draft: &mut Draft<'_>, primitive: &Primitive, parameters: &[Setting<'_>]) {
+    let class = primitive.agent.class.as_str();
+    for parameter in parameters {
+        let name = parameter.name;
+        // Agents' own parameters have underscores, not dashes.
+        if name.contains('-') && !matches!(Context::Clone.lookup(name, parameter.value), Lookup::UnknownName) {
+            let title = format!("`{name}` is a meta attribute, and has no effect as a parameter");
+            draft.report.unsupported(UNSUPPORTED_OPTION, &parameter.at, title, "write `meta` before it");
+        } else if matches!(class, "lsb" | "service") {
+            let title = format!("`{name}` has no effect: {class} resources take no parameters");
+            draft.report.note("unused-parameter", &parameter.at, title, "");
+        }
+    }
+}
+
+/// Refuses every option of a section that has no meaning in this definition.
+fn refuse_all(draft: &mut Draft<'_>, words: &[Name], help: &str) {
+    for option in options(draft, words) {
+        let title = format!("`{}` is not supported here", option.name);
+        draft.report.unsupported(UNSUPPORTED_OPTION, &option.at, title, help);
+    }
+}
+
+/// Reads the words after `op`: `ACTION NAME=VALUE ...`.
+fn operation(draft: &mut Draft<'_>, words: &[Name]) -> Option<Operation> {
+    let (action, words) = words.split_first()?;
+    if action.text.contains('=') {
+        let title = format!("`op` needs an action before `{}`", action.text);
+        draft.report.error("incomplete", &action.at, title, "write: op monitor interval=10s timeout=20s");
+        return None;
+    }
+    let mut operation = Operation { action: action.text.clone(), ..Operation::default() };
+    let setting = Setting { name: &action.text, value: "", at: action.at.clone() };
+    let is_obeyed = setting.is_obeyed(Context::Action, &mut draft.report);
+    for option in options(draft, words) {
+        option.operation(Context::Operation, &mut operation, &mut draft.report);
+    }
+    if is_obeyed && action.text.contains(char::is_uppercase) {
+        let title = format!("`op {}` is ignored, because actions are case-sensitive", action.text);
+        draft.report.unsupported(UNSUPPORTED_OPTION, &action.at, title, "write it in lower case");
+    } else if is_obeyed && action.text != "monitor" && !operation.interval.is_zero() {
+        let title = format!("the interval of `op {}` has no effect: only monitors recur", action.text);
+        draft.report.note("unused-interval", &action.at, title, "write interval=0");
+    }
+    Some(operation)
+}
+
+/// Adds the options after `op_params` or `op_meta` to the preceding operation.
+fn extend_operation(draft: &mut Draft<'_>, operation: Option<&mut Operation>, words: &[Name]) {
+    let Some(operation) = operation else { return refuse_all(draft, words, "write `op ACTION` before it") };
+    for option in options(draft, words) {
+        // These three are part of the resource's definition, on which all nodes must agree whatever their version.
+        let agreed = (operation.interval, operation.timeout, operation.role);
+        option.operation(Context::Operation, operation, &mut draft.report);
+        if agreed != (operation.interval, operation.timeout, operation.role) {
+            (operation.interval, operation.timeout, operation.role) = agreed;
+            let title = format!("`{}` is not supported here", option.name);
+            draft.report.unsupported(UNSUPPORTED_OPTION, &option.at, title, "write it directly after `op ACTION`");
+        }
+    }
+}
+
+/// Reads the meta attributes of a group or clone. Old configurations write those of a clone under `params`.
+fn shell(draft: &mut Draft<'_>, id: &Name, words: &[Name], context: Context) -> Shell {
     let mut meta = Meta::default();
     for (section, words) in sections(words, "params") {
-        let options = options(draft, words);
-        if section == "meta" || is_clone {
-            options.iter().for_each(|option| option.meta(&mut meta, &mut draft.report));
+        for option in options(draft, words) {
+            let is_meta = !matches!(context.lookup(option.name, option.value), Lookup::UnknownName);
+            if section == "meta" || (is_meta && context == Context::Clone) {
+                option.meta(context, &mut meta, &mut draft.report);
+            } else {
+                let title = format!("`{}` is not supported here: members do not inherit parameters", option.name);
+                let help = "write a meta attribute after `meta`, and a parameter on each primitive";
+                draft.report.unsupported(UNSUPPORTED_OPTION, &option.at, title, help);
+            }
         }
     }
     Shell { id: id.clone(), meta }
@@ -273,7 +338,7 @@ fn group(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
         !word.text.contains('=') && !SECTIONS.iter().any(|section| section.eq_ignore_ascii_case(&word.text))
     };
     let members: Vec<Name> = rest[1..].iter().take_while(is_member).cloned().collect();
-    let shell = shell(draft, id, &rest[1 + members.len()..], false);
+    let shell = shell(draft, id, &rest[1 + members.len()..], Context::Group);
     draft.element(Element::Group(shell, members));
 }
 
@@ -285,7 +350,7 @@ fn clone(draft: &mut Draft<'_>, promotable: bool, at: &Name, rest: &[Name]) {
         draft.report.error("incomplete", &id.at, format!("`{}` names no resource", id.text), how);
         return;
     };
-    let mut shell = shell(draft, id, &rest[2..], true);
+    let mut shell = shell(draft, id, &rest[2..], Context::Clone);
     if promotable {
         shell.meta = as_promotable(shell.meta);
     }
@@ -311,10 +376,19 @@ fn node(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
         let options = options(draft, words);
         match section {
             "utilization" => node.room.extend(amounts(draft, options)),
-            _ => node.attributes.extend(pairs(options)),
+            _ => node.attributes.extend(options.iter().map(|option| node_attribute(draft, option))),
         }
     }
     settings::add_node(draft, node);
+}
+
+/// Returns the name and value of a node attribute, and reports it if it is a special one that Hearth does not obey.
+fn node_attribute(draft: &mut Draft<'_>, option: &Setting<'_>) -> (String, String) {
+    let name = match option.check(Context::Node, &mut draft.report) {
+        Lookup::Found(row) if matches!(row.support, Support::Obeyed { .. }) => row.names[0],
+        _ => option.name,
+    };
+    (name.to_string(), option.value.to_string())
 }
 
 /// `tag ID: RESOURCE ...`
@@ -340,11 +414,16 @@ fn change_group(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
         let title = format!("there is no group `{}`", group.text);
         return draft.report.error("no-resource", &group.at, title, "define the group first");
     };
+    let position = |name: &Name| members.iter().position(|member| member.text == name.text);
+    let absent = place.get(1).or((how.text == "remove").then_some(member)).filter(|name| position(name).is_none());
+    if let Some(name) = absent {
+        let title = format!("`{}` is not a member of the group `{}`", name.text, group.text);
+        draft.report.unsupported(UNSUPPORTED_OPTION, &name.at, title, "correct the name");
+    }
     match &*how.text {
         "remove" => members.retain(|name| name.text != member.text),
         "add" => {
-            let beside = place.get(1).and_then(|beside| members.iter().position(|name| name.text == beside.text));
-            let at = match (place.first().map(|word| &*word.text), beside) {
+            let at = match (place.first().map(|word| &*word.text), place.get(1).and_then(position)) {
                 (Some("before"), Some(at)) => at,
                 (Some("after"), Some(at)) => at + 1,
                 _ => members.len(),

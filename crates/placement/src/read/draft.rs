@@ -131,6 +131,9 @@ impl<'a> Draft<'a> {
         if self.model.sets.iter().all(|set| set.rule.is_none()) {
             self.model.sets.clear();
         }
+        let (properties, operations) = (&mut self.model.properties, &mut self.model.operations);
+        properties.action_timeout.take_if(|_| operations.timeout.is_some());
+        operations.timeout = operations.timeout.or(properties.action_timeout);
         super::circles::complain(&self.model, &mut self.report);
         (self.model, self.report.finish())
     }
@@ -156,9 +159,12 @@ impl<'a> Draft<'a> {
                     None => self.missing(name, known),
                 }
             }
-            if members.is_empty() {
+            // A member that is missing has its own diagnostic.
+            if names.is_empty() {
                 let title = format!("the group `{}` has no members", shell.id.text);
                 self.report.error("empty-group", &shell.id.at, title, "write: group ID PRIMITIVE PRIMITIVE");
+            } else if members.is_empty() {
+                self.refused.insert(shell.id.text);
             } else {
                 groups.insert(at, (shell, members));
             }
@@ -179,6 +185,7 @@ impl<'a> Draft<'a> {
                 Some(Element::Primitive(primitive)) => {
                     clones.insert(at, Unit { clone: Some(shell), group: None, members: [primitive].into() });
                 }
+                None if self.refused.contains(&name.text) => {}
                 other => {
                     elements[place] = other;
                     self.taken(&name);
@@ -221,8 +228,13 @@ impl<'a> Draft<'a> {
                 }
             }
             tags::expand(&mut written.constraint, &self.tags);
-            let missing: Vec<Name> =
-                named(&written.constraint).into_iter().filter(|name| !exists.contains(&name.text)).cloned().collect();
+            let missing: Vec<Name> = written
+                .constraint
+                .resources()
+                .into_iter()
+                .filter(|name| !exists.contains(&name.text))
+                .cloned()
+                .collect();
             for name in &missing {
                 // What is defined and left out has its own complaint.
                 if !known.contains_key(&name.text) && !self.refused.contains(&name.text) {
@@ -251,19 +263,21 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// Every resource that a constraint names.
-fn named(constraint: &Constraint) -> Vec<&Name> {
-    fn of<Q>(parts: &Parts<Q>) -> Vec<&Name> {
-        match parts {
-            Parts::Pair((a, _), (b, _)) => [a, b].into(),
-            Parts::Sets(sets) => sets.iter().flat_map(|set| &set.members).collect(),
+impl Constraint {
+    /// Returns every resource that the constraint names.
+    pub fn resources(&self) -> Vec<&Name> {
+        fn of<Q>(parts: &Parts<Q>) -> Vec<&Name> {
+            match parts {
+                Parts::Pair((a, _), (b, _)) => [a, b].into(),
+                Parts::Sets(sets) => sets.iter().flat_map(|set| &set.members).collect(),
+            }
         }
-    }
-    match constraint {
-        Constraint::Location(location) => location.of.iter().collect(),
-        Constraint::Together(together) => of(&together.parts),
-        Constraint::Order(order) => of(&order.parts),
-        Constraint::Ticket(_, of) => of.iter().collect(),
+        match self {
+            Constraint::Location(location) => location.of.iter().collect(),
+            Constraint::Together(together) => of(&together.parts),
+            Constraint::Order(order) => of(&order.parts),
+            Constraint::Ticket(_, of) => of.iter().collect(),
+        }
     }
 }
 

@@ -1,8 +1,8 @@
-//! Values and options by name: what is known, what it means, and what was probably meant.
+//! Option values, and how one option is checked against the option table and stored.
 
-use crate::model::{Meta, OnFail, Operation, Role, Target};
-use crate::report::{Level, Report, nearest};
-use crate::score::Score;
+use crate::model::{Meta, Model, Operation, Pairs, Role};
+use crate::options::{Context, Lookup, OptionRow, Setter, Support, Values};
+use crate::report::{Report, UNSUPPORTED_OPTION, nearest};
 use alloc::format;
 use alloc::string::ToString;
 use core::ops::Range;
@@ -18,7 +18,7 @@ pub(crate) fn boolean(text: &str) -> Option<bool> {
 }
 
 /// `20`, `20s`, `5min`, `500ms`, `1h`, `PT5M`; a bare number is seconds.
-pub(super) fn span(text: &str) -> Option<Duration> {
+pub(crate) fn span(text: &str) -> Option<Duration> {
     let text = text.trim();
     if let Some(parts) = text.strip_prefix(['P', 'p']) {
         return iso_span(parts);
@@ -71,46 +71,6 @@ pub(super) fn role(text: &str) -> Option<Role> {
     }
 }
 
-/// Meta attributes that change where something runs, and those that do not.
-const META: [&str; 21] = [
-    "target-role",
-    "is-managed",
-    "maintenance",
-    "priority",
-    "resource-stickiness",
-    "migration-threshold",
-    "failure-timeout",
-    "allow-migrate",
-    "promotable",
-    "promoted-max",
-    "master-max",
-    "clone-max",
-    "clone-node-max",
-    "interleave",
-    "ordered",
-    "notify",
-    "globally-unique",
-    "promoted-node-max",
-    "master-node-max",
-    "multiple-active",
-    "critical",
-];
-/// Options of an operation.
-const OPERATION: [&str; 12] = [
-    "interval",
-    "timeout",
-    "role",
-    "on-fail",
-    "start-delay",
-    "interval-origin",
-    "enabled",
-    "record-pending",
-    "description",
-    "requires",
-    "OCF_CHECK_LEVEL",
-    "depth",
-];
-
 /// One NAME=VALUE with its place.
 pub(super) struct Setting<'a> {
     pub(super) name: &'a str,
@@ -119,101 +79,132 @@ pub(super) struct Setting<'a> {
 }
 
 impl Setting<'_> {
-    fn wrong(&self, report: &mut Report, wanted: &str) {
-        if !report.counts("bad-value") {
-            let title = format!("`{}={}`: {wanted} is wanted", self.name, self.value);
-            report.error("bad-value", &self.at, title, "without the value, the default counts");
+    /// Looks the option up, and reports it if it is harmless, refused or has an invalid value.
+    pub(super) fn check(&self, context: Context, report: &mut Report) -> Lookup {
+        let lookup = context.lookup(self.name, self.value);
+        match &lookup {
+            Lookup::Found(row) => self.report_support(row, report),
+            Lookup::InvalidValue { expected, is_fatal } => {
+                let title = format!("`{}={}` is invalid: expected {expected}", self.name, self.value);
+                let code = if *is_fatal { "bad-value" } else { UNSUPPORTED_OPTION };
+                report.error(code, &self.at, title, "correct the value, or remove the option to use its default");
+            }
+            Lookup::UnknownName => {}
+        }
+        lookup
+    }
+
+    fn report_support(&self, row: &OptionRow, report: &mut Report) {
+        let option = || match row.values {
+            Values::Any => self.name.to_string(),
+            _ => format!("{}={}", self.name, self.value),
+        };
+        match row.support {
+            Support::Obeyed { .. } => {}
+            Support::Harmless { note } => {
+                report.no_effect((row.names[0], note), &self.at, format!("`{}` has no effect: {note}", option()));
+            }
+            Support::Refused { remedy } => {
+                report.unsupported(UNSUPPORTED_OPTION, &self.at, format!("`{}` is not supported", option()), remedy);
+            }
         }
     }
 
-    fn read<T>(&self, read: impl Fn(&str) -> Option<T>, wanted: &str, report: &mut Report) -> Option<T> {
-        let value = read(self.value);
-        if value.is_none() {
-            self.wrong(report, wanted);
+    /// Returns true if the caller should act on this option. Reports every other option, including unknown ones.
+    pub(super) fn is_obeyed(&self, context: Context, report: &mut Report) -> bool {
+        match self.check(context, report) {
+            Lookup::Found(row) => matches!(row.support, Support::Obeyed { .. }),
+            Lookup::InvalidValue { .. } => false,
+            Lookup::UnknownName => {
+                let meant = self.nearest(context).map(|meant| format!("; did you mean `{meant}`?"));
+                let title = format!("`{}` is not supported here{}", self.name, meant.unwrap_or_default());
+                report.unsupported(UNSUPPORTED_OPTION, &self.at, title, "correct it, or remove it");
+                false
+            }
         }
-        value
     }
 
-    /// Complains if a name that nobody knows is one letter away from one that means something.
-    pub(super) fn unknown<'n>(&self, known: impl Iterator<Item = &'n str>, report: &mut Report) {
-        if report.counts("unknown-option") {
+    fn nearest(&self, context: Context) -> Option<&'static str> {
+        nearest(self.name, context.rows().flat_map(|row| row.names).copied())
+    }
+
+    /// Reports a name that is a known one with underscores for dashes, as Heartbeat 2 spelled it. Returns true if it is.
+    fn report_underscores(&self, context: Context, report: &mut Report) -> bool {
+        let dashed = self.name.replace('_', "-");
+        let is_known = !matches!(context.lookup(&dashed, self.value), Lookup::UnknownName);
+        if is_known {
+            let title = format!("`{}` is an obsolete spelling, which Pacemaker ignores too", self.name);
+            report.unsupported(UNSUPPORTED_OPTION, &self.at, title, &format!("write `{dashed}`, or remove it"));
+        }
+        is_known
+    }
+
+    /// Stores an unknown option for the agent, unless it is probably a misspelling of a known one.
+    fn pass_to_agent(&self, context: Context, pairs: &mut Pairs, report: &mut Report) {
+        if self.report_underscores(context, report) {
             return;
         }
-        if let Some(meant) = nearest(self.name, known) {
-            let title = format!("`{}` means nothing: did you mean `{meant}`?", self.name);
-            report.push(
-                Level::Unsupported,
-                "unknown-option",
-                &self.at,
-                title,
-                "Pacemaker takes it and does nothing with it",
-            );
+        if let Some(meant) = self.nearest(context) {
+            let is_obeyed =
+                |row: &OptionRow| row.names.contains(&meant) && matches!(row.support, Support::Obeyed { .. });
+            let code = if context.rows().any(is_obeyed) { "unknown-option" } else { UNSUPPORTED_OPTION };
+            let title = format!("unknown option `{}`; did you mean `{meant}`?", self.name);
+            return report.unsupported(code, &self.at, title, "correct the name: Pacemaker would ignore it silently");
+        }
+        pairs.push((self.name.to_string(), self.value.to_string()));
+        let title = format!("`{}` is not a Pacemaker option; it is only passed to the agent", self.name);
+        report.note("agent-option", &self.at, title, "");
+    }
+
+    /// Stores a meta attribute of a primitive, group or clone.
+    pub(super) fn meta(&self, context: Context, meta: &mut Meta, report: &mut Report) {
+        // Pacemaker treats this value as unset.
+        if self.value == "#default" {
+            return;
+        }
+        match self.check(context, report) {
+            Lookup::Found(OptionRow { setter: Setter::Meta(set), .. }) => set(meta, self.value),
+            Lookup::UnknownName => {
+                let kinds = [(Context::Clone, "clone"), (Context::Group, "group")];
+                let is_known = |other: Context| !matches!(other.lookup(self.name, self.value), Lookup::UnknownName);
+                match kinds.into_iter().find(|(other, _)| is_known(*other)) {
+                    Some((_, kind)) => {
+                        let title = format!("`{}` has no effect here: it is an option of a {kind}", self.name);
+                        report.note("misplaced-option", &self.at, title, &format!("write it on the {kind}"));
+                    }
+                    None => self.pass_to_agent(context, &mut meta.custom, report),
+                }
+            }
+            _ => {}
         }
     }
 
-    /// Puts it among meta attributes.
-    pub(super) fn meta(&self, meta: &mut Meta, report: &mut Report) {
-        let number = |text: &str| text.parse::<u32>().ok();
-        let (yes, count) = ("true or false", "a whole number");
-        match self.name {
-            "target-role" => {
-                let target = |text: &str| match text.to_ascii_lowercase().as_str() {
-                    "stopped" => Some(Target::Stopped),
-                    other => role(other).map(|role| match role {
-                        Role::Started => Target::Started,
-                        Role::Unpromoted => Target::Unpromoted,
-                        Role::Promoted => Target::Promoted,
-                    }),
-                };
-                meta.target = self.read(target, "Started, Stopped, Promoted or Unpromoted", report);
-            }
-            "is-managed" => meta.managed = self.read(boolean, yes, report),
-            "maintenance" => meta.maintenance = self.read(boolean, yes, report),
-            "priority" => meta.priority = self.read(Score::parse, "a score", report),
-            "resource-stickiness" => meta.stickiness = self.read(Score::parse, "a score", report),
-            "migration-threshold" => meta.threshold = self.read(Score::parse, "a number or INFINITY", report),
-            "failure-timeout" => meta.failure_timeout = self.read(span, "a time such as 60s", report),
-            "allow-migrate" => meta.migrates = self.read(boolean, yes, report),
-            "promotable" => meta.promotable = self.read(boolean, yes, report),
-            "promoted-max" | "master-max" => meta.promoted_max = self.read(number, count, report),
-            "clone-max" => meta.copies = self.read(number, count, report),
-            "clone-node-max" => meta.per_node = self.read(number, count, report),
-            "interleave" => meta.interleave = self.read(boolean, yes, report),
-            "ordered" => meta.ordered = self.read(boolean, yes, report),
-            "notify" => meta.notify = self.read(boolean, yes, report),
-            "globally-unique" => meta.unique = self.read(boolean, yes, report),
-            _ if META.contains(&self.name) => {}
-            _ => self.unknown(META.into_iter(), report),
+    /// Stores an attribute of an operation, or of `op_defaults`.
+    pub(super) fn operation(&self, context: Context, operation: &mut Operation, report: &mut Report) {
+        match self.check(context, report) {
+            Lookup::Found(OptionRow { setter: Setter::Operation(set), .. }) => set(operation, self.value),
+            Lookup::UnknownName => self.pass_to_agent(context, &mut operation.params, report),
+            _ => {}
         }
     }
 
-    /// Puts it among the options of an operation.
-    pub(super) fn operation(&self, operation: &mut Operation, report: &mut Report) {
-        let on_fail = |text: &str| {
-            Some(match text.to_ascii_lowercase().as_str() {
-                "restart" | "restart-container" => OnFail::Restart,
-                "ignore" => OnFail::Ignore,
-                "block" => OnFail::Block,
-                "stop" => OnFail::Stop,
-                "demote" => OnFail::Demote,
-                "standby" => OnFail::Standby,
-                "fence" => OnFail::Fence,
-                _ => return None,
-            })
-        };
-        let time = "a time such as 30s";
-        match self.name {
-            "interval" => operation.interval = self.read(span, time, report).unwrap_or_default(),
-            "timeout" => operation.timeout = self.read(span, time, report),
-            "role" => operation.role = self.read(role, "Started, Promoted or Unpromoted", report),
-            "on-fail" => {
-                operation.on_fail = self.read(on_fail, "restart, ignore, block, stop, standby or fence", report)
+    /// Stores a cluster property.
+    pub(super) fn property(&self, model: &mut Model, report: &mut Report) {
+        let context = Context::Property;
+        match self.check(context, report) {
+            Lookup::Found(OptionRow { setter: Setter::Property(set), .. }) => set(model, self.value),
+            Lookup::UnknownName if self.report_underscores(context, report) => {}
+            // Agents keep their state in properties, such as `redis_REPL_INFO`.
+            Lookup::UnknownName if self.name.contains('_') => {
+                let title = format!("`{}` has no effect: it is not a Pacemaker property", self.name);
+                report.note("agent-property", &self.at, title, "an agent that needs it sets it again");
             }
-            "enabled" => operation.enabled = self.read(boolean, "true or false", report),
-            "start-delay" => operation.start_delay = self.read(span, time, report),
-            "OCF_CHECK_LEVEL" => operation.params.push((self.name.to_string(), self.value.to_string())),
-            _ if OPERATION.contains(&self.name) => {}
-            _ => self.unknown(OPERATION.into_iter(), report),
+            Lookup::UnknownName if !report.counts("unknown-property") => {
+                let meant = self.nearest(context).map(|meant| format!("; did you mean `{meant}`?"));
+                let title = format!("there is no property `{}`{}", self.name, meant.unwrap_or_default());
+                report.unsupported("unknown-property", &self.at, title, "correct its name, or remove it");
+            }
+            _ => {}
         }
     }
 }
@@ -230,7 +221,8 @@ pub(super) fn agent(text: &str) -> Option<crate::model::Agent> {
     let (class, provider) = match parts[..] {
         [] => ("ocf", "heartbeat"),
         ["ocf"] => ("ocf", "heartbeat"),
-        [class @ ("lsb" | "systemd" | "service" | "stonith" | "upstart" | "nagios" | "heartbeat")] => (class, ""),
+        [class @ ("lsb" | "systemd" | "service" | "upstart" | "nagios" | "heartbeat")] => (class, ""),
+        [class] if class.eq_ignore_ascii_case("stonith") => ("stonith", ""),
         [provider] => ("ocf", provider),
         ["ocf", provider] => ("ocf", provider),
         _ => return None,

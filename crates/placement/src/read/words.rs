@@ -1,15 +1,17 @@
-//! Definitions of crm syntax in words, each with its place.
+//! The lexer for crm syntax: splits a text into definitions, and each definition into words with their positions.
 //!
-//! A backslash at the end of a line goes on in the next. What is pasted has more: comments behind the backslash, blank lines
-//! and comments inside a definition, and a backslash before something that begins anew.
+//! A backslash at the end of a line continues the definition. Pasted text may also have shell prompts, comments after the
+//! backslash, blank lines and comments inside a definition, and a stray backslash before the next definition.
 
+use super::pasted;
 use crate::model::Name;
 use crate::report::Report;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::ops::Range;
 
 /// Words that begin a definition.
-pub(super) const KEYWORDS: [&str; 27] = [
+pub(super) const KEYWORDS: [&str; 24] = [
     "node",
     "primitive",
     "group",
@@ -34,103 +36,190 @@ pub(super) const KEYWORDS: [&str; 27] = [
     "acl_target",
     "acl_group",
     "modgroup",
-    "delete",
-    "rename",
-    "configure",
 ];
-/// Commands of the shell that are pasted along.
+/// Commands of the crm shell that are pasted along and change nothing.
 pub(super) const SHELL: [&str; 9] = ["commit", "quit", "exit", "end", "bye", "cd", "up", "verify", "show"];
 
-/// Every definition of the file.
-pub(super) fn definitions(text: &str, report: &mut Report) -> Vec<Vec<Name>> {
-    let mut reader = Reader { report, all: Vec::new(), goes_on: false, open: None };
-    let mut start = 0;
-    for line in text.split_inclusive('\n') {
-        reader.line(line.trim_end_matches(['\n', '\r']), start);
-        start += line.len();
-    }
-    if let Some((mark, word)) = reader.open.take() {
-        reader.unclosed(mark, &word);
-        reader.all.last_mut().into_iter().for_each(|words| words.push(word.clone()));
-    }
-    reader.all.retain(|words| !words.is_empty());
-    reader.all
+/// Returns true if a definition can begin with this word, in any case.
+pub fn is_keyword(word: &str) -> bool {
+    KEYWORDS.iter().any(|keyword| keyword.eq_ignore_ascii_case(word))
 }
 
-struct Reader<'a> {
+/// One definition of crm syntax.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Definition {
+    /// Its lines, as a byte range.
+    pub lines: Range<usize>,
+    /// The byte range of a shell prompt or of `crm configure` before the first word; usually empty.
+    pub prompt: Range<usize>,
+    /// Its words without quotes; never empty.
+    pub words: Vec<String>,
+    /// The byte range of each word, with its quotes.
+    pub spans: Vec<Range<usize>>,
+    /// The index of the first word whose quotes are not closed.
+    pub open_quote: Option<usize>,
+}
+
+impl Definition {
+    /// Returns the words with their positions.
+    pub fn tokens(&self) -> Vec<Name> {
+        self.words.iter().zip(&self.spans).map(|(text, at)| Name { text: text.clone(), at: at.clone() }).collect()
+    }
+}
+
+/// Returns every definition of the text, and reports unclosed quotes and characters that pasting has altered.
+pub(super) fn definitions(text: &str, report: &mut Report) -> Vec<Definition> {
+    let mut lexer = Lexer { text, report, all: Vec::new(), indent: 0, continues: false, has_gap: false, open: None };
+    let mut start = 0;
+    for line in text.split_inclusive('\n') {
+        lexer.line(start..start + line.len());
+        start += line.len();
+    }
+    if let Some((mark, word)) = lexer.open.take() {
+        lexer.push_unclosed(mark, word);
+    }
+    lexer.all.retain(|definition| !definition.words.is_empty());
+    lexer.all
+}
+
+/// Splits one line into words without their quotes. `#` and a final backslash have no special meaning here.
+pub fn split_words(line: &str) -> Vec<String> {
+    let scanned = scan(line, 0, None, false);
+    scanned.words.into_iter().chain(scanned.open.map(|(_, word)| word)).map(|word| word.text).collect()
+}
+
+struct Lexer<'a> {
+    text: &'a str,
     report: &'a mut Report,
-    all: Vec<Vec<Name>>,
-    goes_on: bool,
-    /// A word whose quotes are still open, behind a backslash.
+    all: Vec<Definition>,
+    /// The indentation of the current definition's first line, in bytes.
+    indent: usize,
+    /// The last line with words ended with a backslash.
+    continues: bool,
+    /// A blank line or a comment has followed that line.
+    has_gap: bool,
+    /// A word whose quotes are still open after a backslash, with the quote character.
     open: Option<(char, Name)>,
 }
 
-impl Reader<'_> {
-    fn unclosed(&mut self, mark: char, word: &Name) {
-        let title = alloc::format!("these quotes have no end: {mark}");
-        self.report.error("open-quotes", &word.at, title, "close them in the same line");
-    }
-
-    fn line(&mut self, line: &str, start: usize) {
-        let bare = line.trim_start();
+impl Lexer<'_> {
+    fn line(&mut self, whole: Range<usize>) {
+        let line = self.text[whole.clone()].trim_end_matches(['\n', '\r']);
+        let end = whole.start + line.len();
+        let mut rest = line;
         if self.open.is_none() {
-            if bare.is_empty() || bare.starts_with('#') {
+            rest = line.trim_start_matches('\u{feff}').trim_start();
+            if self.continues {
+                // The continuation prompt of crmsh and of the shell.
+                rest = rest.strip_prefix("> ").map_or(rest, str::trim_start);
+            }
+            if rest.is_empty() || rest.starts_with('#') {
+                pasted::check_comment(rest, end - rest.len(), self.report);
+                self.has_gap = true;
                 return;
             }
-            let word = bare.split_whitespace().next().unwrap_or("");
-            let is_new = |word: &str| KEYWORDS.contains(&word) || SHELL.contains(&word);
-            if !self.goes_on || (bare.len() == line.len() && is_new(word)) {
-                self.all.push(Vec::new());
+            let (indent, command) = (line.len() - rest.len(), pasted::without_prompt(rest));
+            if !self.continues || self.begins_definition(command, indent) {
+                let prompt = end - rest.len()..end - command.len();
+                let (words, spans) = (Vec::new(), Vec::new());
+                self.all.push(Definition { lines: whole.clone(), prompt, words, spans, open_quote: None });
+                (self.indent, rest) = (indent, command);
             }
         }
-        self.goes_on = false;
-        let mut words = Vec::new();
-        let mut word: Option<Name> = None;
-        let mut quote = self.open.take().map(|(mark, begun)| {
-            word = Some(begun);
-            mark
-        });
-        let mut letters = line.char_indices().peekable();
-        while let Some((at, letter)) = letters.next() {
-            let behind = &line[at + letter.len_utf8()..];
-            if quote.is_none() && letter.is_whitespace() {
-                words.extend(word.take());
-                continue;
-            }
-            if letter == '\\' && is_end(behind) && (quote.is_none() || behind.trim().is_empty()) {
-                self.goes_on = true;
-                break;
-            }
-            if quote.is_none() && word.is_none() && letter == '#' && behind.starts_with(char::is_whitespace) {
-                break;
-            }
-            let place = start + at..start + at + letter.len_utf8();
-            let begun = word.get_or_insert_with(|| Name { text: String::new(), at: place.clone() });
-            begun.at.end = place.end;
-            match (quote, letter) {
-                (None, '"' | '\'') => quote = Some(letter),
-                (Some(mark), _) if mark == letter => quote = None,
-                (Some('"'), '\\') if letters.peek().is_some_and(|(_, next)| matches!(next, '"' | '\\')) => {
-                    if let Some((at, next)) = letters.next() {
-                        begun.text.push(next);
-                        begun.at.end = start + at + next.len_utf8();
-                    }
-                }
-                _ => begun.text.push(letter),
-            }
+        let scanned = scan(rest, end - rest.len(), self.open.take(), true);
+        (self.continues, self.has_gap) = (scanned.continues, false);
+        if let Some(definition) = self.all.last_mut() {
+            definition.lines.end = whole.end;
         }
-        match (quote, word) {
-            (Some(mark), Some(word)) if self.goes_on => self.open = Some((mark, word)),
-            (Some(mark), Some(word)) => {
-                self.unclosed(mark, &word);
-                words.push(word);
-            }
-            (_, word) => words.extend(word),
-        }
-        if let Some(last) = self.all.last_mut() {
-            last.extend(words);
+        // A lone backslash remains where a web page has joined the lines, or doubled the backslash.
+        let text = self.text;
+        scanned.words.into_iter().filter(|word| &text[word.at.clone()] != "\\").for_each(|word| self.push(word));
+        match scanned.open {
+            Some((mark, word)) if !self.continues => self.push_unclosed(mark, word),
+            open => self.open = open,
         }
     }
+
+    /// Returns true if a line begins a new definition although a backslash precedes it.
+    ///
+    /// A resource may be called `master` or `user`, so a keyword alone does not decide it.
+    fn begins_definition(&self, line: &str, indent: usize) -> bool {
+        let mut words = line.split_whitespace();
+        let (first, has_more) = (words.next().unwrap_or("commit"), words.next().is_some_and(|word| word != "\\"));
+        if first.eq_ignore_ascii_case("primitive") {
+            let current = self.all.last().and_then(|definition| definition.words.first());
+            return indent <= self.indent || current.is_none_or(|keyword| keyword != "bundle");
+        }
+        let is_command = KEYWORDS.contains(&first) || SHELL.contains(&first) || matches!(first, "delete" | "rename");
+        is_command && (indent <= self.indent || (self.has_gap && has_more))
+    }
+
+    fn push(&mut self, word: Name) {
+        pasted::check_word(&self.text[word.at.clone()], &word.at, self.report);
+        if let Some(definition) = self.all.last_mut() {
+            definition.words.push(word.text);
+            definition.spans.push(word.at);
+        }
+    }
+
+    fn push_unclosed(&mut self, mark: char, word: Name) {
+        let title = alloc::format!("these quotes have no end: {mark}");
+        self.report.error("open-quotes", &word.at, title, "close them in the same line");
+        if let Some(definition) = self.all.last_mut() {
+            definition.open_quote.get_or_insert(definition.words.len());
+        }
+        self.push(word);
+    }
+}
+
+/// The words of one line.
+struct Scanned {
+    words: Vec<Name>,
+    /// The last word if its quotes are open, with the quote character.
+    open: Option<(char, Name)>,
+    /// The line ends with a backslash.
+    continues: bool,
+}
+
+/// Splits a line that begins at offset `start`, continuing the word `open`. Comments and a final backslash are recognized only
+/// if `is_syntax` is true.
+fn scan(line: &str, start: usize, open: Option<(char, Name)>, is_syntax: bool) -> Scanned {
+    let (mut words, mut continues) = (Vec::new(), false);
+    let (mut quote, mut word) = open.unzip();
+    let mut letters = line.char_indices().peekable();
+    while let Some((at, letter)) = letters.next() {
+        let behind = &line[at + letter.len_utf8()..];
+        if quote.is_none() && letter.is_whitespace() {
+            words.extend(word.take());
+            continue;
+        }
+        if is_syntax && letter == '\\' && is_end(behind) && (quote.is_none() || behind.trim().is_empty()) {
+            continues = true;
+            break;
+        }
+        let is_comment = letter == '#' && (behind.is_empty() || behind.starts_with(char::is_whitespace));
+        if is_syntax && is_comment && word.is_none() {
+            break;
+        }
+        let place = start + at..start + at + letter.len_utf8();
+        let begun = word.get_or_insert_with(|| Name { text: String::new(), at: place.clone() });
+        begun.at.end = place.end;
+        match (quote, letter) {
+            (None, '"' | '\'') => quote = Some(letter),
+            (Some(mark), _) if mark == letter => quote = None,
+            (Some('"'), '\\') if letters.peek().is_some_and(|(_, next)| matches!(next, '"' | '\\')) => {
+                if let Some((at, next)) = letters.next() {
+                    begun.text.push(next);
+                    begun.at.end = start + at + next.len_utf8();
+                }
+            }
+            _ => begun.text.push(letter),
+        }
+    }
+    if quote.is_none() {
+        words.extend(word.take());
+    }
+    Scanned { words, open: quote.zip(word), continues }
 }
 
 /// Whether a line ends behind that backslash, but for a comment.

@@ -10,6 +10,7 @@ use crate::model::{
     Agent, Constraint, Kind, Location, Meta, Name, Node, Operation, Order, Parts, Primitive, Rule, Set, Shell, Test,
     Together, Wish, Worth,
 };
+use crate::options::Context;
 use crate::score::Score;
 use alloc::collections::BTreeMap;
 use alloc::format;
@@ -138,7 +139,7 @@ fn meta(draft: &mut Draft<'_>, tag: Tag<'_, '_>, is_clone: bool) -> Meta {
     };
     let mut options: Vec<Setting<'_>> = elements(tag, "").filter(is_meta).flat_map(pairs_of).collect();
     options.reverse();
-    options.iter().for_each(|option| option.meta(&mut found, &mut draft.report));
+    options.iter().for_each(|option| option.meta(Context::Clone, &mut found, &mut draft.report));
     found
 }
 
@@ -210,7 +211,7 @@ fn primitive(draft: &mut Draft<'_>, tag: Tag<'_, '_>, templates: &BTreeMap<Strin
             let mut operation = Operation { action: attribute(op, "name").to_string(), ..Operation::default() };
             for attribute in op.attributes().filter(|attribute| !matches!(attribute.name(), "id" | "name")) {
                 let option = Setting { name: attribute.name(), value: attribute.value(), at: attribute.range() };
-                option.operation(&mut operation, &mut draft.report);
+                option.operation(Context::Operation, &mut operation, &mut draft.report);
             }
             found.operations.push(operation);
         }

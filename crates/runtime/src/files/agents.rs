@@ -1,7 +1,7 @@
 //! What OCF agents themselves say of the parameters that the files give them.
 
 use hearth_agents::script::{self, Scripts};
-use hearth_config::{Complaint, Config, FileKind, Level, Sources};
+use hearth_config::{Complaint, Config, Level, Sources};
 use hearth_types::{NodeName, ResourceKind, ResourceSpec, plain_name};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -27,11 +27,12 @@ pub(super) fn parameters(sources: &Sources, config: &Config) -> Vec<Complaint> {
             known.entry(path.clone()).or_insert_with(|| runtime.block_on(script::manual(&scripts, &path)).ok());
         let told = told(spec);
         let complaints = manual.iter().flat_map(|manual| manual.complaints(&told));
-        found.extend(complaints.map(|why| Complaint {
+        let complaints = complaints.map(|why| (why, hearth_config::place_of(sources, spec)));
+        found.extend(complaints.map(|(why, (file, span))| Complaint {
             level: Level::Warning,
             code: "agent-parameter",
-            file: FileKind::Haresources,
-            span: hearth_config::place_of(sources, spec),
+            file,
+            span,
             title: format!("{}: {why}", spec.agent),
             label: String::new(),
             help: Some(format!("what it knows: OCF_ROOT=/usr/lib/ocf {} meta-data", path.display())),

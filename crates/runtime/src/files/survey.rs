@@ -80,9 +80,9 @@ impl Machine {
                         )
                     }
                 };
-                let span = hearth_config::place_of(sources, resource);
+                let (file, span) = hearth_config::place_of(sources, resource);
                 let help = format!("only the cluster may start it; on every machine: {off}");
-                Some(warning("starts-at-boot", FileKind::Haresources, span, title, help))
+                Some(warning("starts-at-boot", file, span, title, help))
             })
             .collect();
         if let Some(off) = self.at_boot("heartbeat") {
@@ -116,8 +116,8 @@ impl Machine {
         let complaint = |(resource, directory): (&ResourceSpec, &String)| {
             let title = format!("/etc/fstab MOUNTS {directory} AT BOOT, whoever has its group");
             let help = "write `noauto` among its options there, on every machine".to_owned();
-            let span = hearth_config::place_of(sources, resource);
-            warning("mounted-at-boot", FileKind::Haresources, span, title, help)
+            let (file, span) = hearth_config::place_of(sources, resource);
+            warning("mounted-at-boot", file, span, title, help)
         };
         mounted.map(complaint).collect()
     }

@@ -2,7 +2,7 @@
 
 use super::survey::{Machine, resources, warning};
 use hearth_agents::script::Scripts;
-use hearth_config::{Complaint, Config, FileKind, Sources};
+use hearth_config::{Complaint, Config, Sources};
 use hearth_types::{AgentClass, NodeName, ResourceKind, ResourceSpec, ScriptName};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -62,8 +62,8 @@ impl Machine {
             let Some((name, by_script)) = unit_of(&scripts, resource) else { continue };
             let (agent, unit) = (&resource.agent, self.named(name));
             let mut tell = |code, title, help| {
-                let place = hearth_config::place_of(sources, resource);
-                found.push(warning(code, FileKind::Haresources, place, title, help));
+                let (file, place) = hearth_config::place_of(sources, resource);
+                found.push(warning(code, file, place, title, help));
             };
             match known.insert(unit.clone(), resource) {
                 // Copies of a clone are alike.
@@ -82,8 +82,9 @@ impl Machine {
                     format!("systemctl unmask {unit}; to keep it from starting at boot `disable` is enough"),
                 );
             }
-            if !by_script && !resource.args.is_empty() {
-                let title = format!("{unit} is told nothing: `{}` has no effect", resource.args.join("::"));
+            let arguments: Vec<&str> = resource.own_args().map(String::as_str).collect();
+            if !by_script && !arguments.is_empty() {
+                let title = format!("{unit} is told nothing: `{}` has no effect", arguments.join("::"));
                 tell("unit-argument", title, "a unit has its settings in files of its own".to_owned());
             }
             if !by_script && self.ends_at_once(&unit) {
