@@ -40,6 +40,7 @@ mod roll;
 mod setup;
 mod simulate;
 mod status;
+mod tar;
 mod timeline;
 mod trouble;
 mod view;

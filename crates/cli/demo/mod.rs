@@ -3,6 +3,7 @@
 //! The machines are namespaces (`hearth-lab`); the daemons are the real ones.  Nothing outside of them is touched, and
 //! everything is gone when this program ends, however it ends.
 
+mod outcome;
 mod scenes;
 pub(crate) mod stage;
 mod stay;
@@ -10,7 +11,8 @@ mod stay;
 use crate::page::{Look, Page, Tone, write_out};
 use crate::trouble::{Exit, Trouble};
 use clap::Args;
-use scenes::{Outcome, SCENES};
+use outcome::Outcome;
+use scenes::SCENES;
 use stage::Stage;
 
 #[derive(Debug, Default, Args)]

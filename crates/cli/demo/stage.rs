@@ -1,6 +1,6 @@
 //! The machines, the client and the observer, and how a scene is judged.
 
-use super::scenes::{Outcome, Scene};
+use super::outcome::Outcome;
 use anyhow::Context;
 use hearth_control::{Reply, Request};
 use hearth_lab::{
@@ -43,6 +43,28 @@ pub(crate) struct Stage {
     client: Client,
     observer: Observer,
     stalls: StallMeter,
+}
+
+/// One scene.
+pub(crate) struct Scene {
+    /// What happens.
+    pub(crate) title: &'static str,
+    /// Does it; gives the time right before.
+    pub(crate) happens: fn(&mut Stage) -> anyhow::Result<u64>,
+    /// Who has the service in the end.
+    pub(crate) owner: &'static str,
+    /// How long the client may have to wait, in milliseconds.
+    pub(crate) allowed_ms: u64,
+    /// Undoes it: nobody may feel that.
+    pub(crate) undone: Option<Undone>,
+}
+
+/// How a scene ends.
+pub(crate) struct Undone {
+    /// What is done.
+    pub(crate) text: &'static str,
+    /// Does it; gives the time right before.
+    pub(crate) happens: fn(&mut Stage) -> anyhow::Result<u64>,
 }
 
 impl Stage {

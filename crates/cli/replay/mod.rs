@@ -10,7 +10,7 @@ mod words;
 use crate::args::ReplayOptions;
 use crate::clock;
 use crate::page::{Look, Page, Tone, write_out};
-use crate::report::newest_recording;
+use crate::tar;
 use crate::timeline::{Drawing, json_lines};
 use crate::trouble::{Exit, Trouble};
 use hearth_control::TimelineEvent;
@@ -18,6 +18,9 @@ use hearth_recording::{Replay, Step};
 use jiff::civil::{DateTime, Time};
 use outputs::{events, hide_passwords, timeline};
 use serde_json::json;
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
 
 /// Runs the recording through and tells it.
 pub(crate) fn run(options: &ReplayOptions, look: &Look) -> Result<Exit, Trouble> {
@@ -200,4 +203,16 @@ impl Telling<'_> {
 
 fn inputs(count: u64) -> String {
     if count == 1 { "1 input".to_owned() } else { format!("{count} inputs") }
+}
+
+/// The newest run in a report; none if the file is no report.
+fn newest_recording(file: &Path) -> Option<Result<Vec<u8>, Trouble>> {
+    // Whatever else is named here may be of any size.
+    let mut head = Vec::new();
+    File::open(file).ok()?.take(512).read_to_end(&mut head).ok()?;
+    tar::files(&head)?;
+    let bytes = std::fs::read(file).ok()?;
+    let recordings = tar::files(&bytes)?.into_iter().filter(|(name, _)| name.ends_with(".rec"));
+    let lacking = || Trouble::new(Exit::Error, format!("{}: there is no recording in this report", file.display()));
+    Some(recordings.max().map(|(_, bytes)| bytes.to_vec()).ok_or_else(lacking))
 }

@@ -1,7 +1,7 @@
 //! The content of a report. Every file passes through [`Archive::finish`], which masks secrets and then checks the result.
 
 use super::recording::Recording;
-use super::tar::Tar;
+use crate::tar::Tar;
 use hearth_config::Secrets;
 use serde_json::Value;
 use std::fmt::Write as _;

@@ -3,7 +3,6 @@
 mod archive;
 mod configuration;
 mod recording;
-mod tar;
 
 use crate::connection::{PATIENCE, ask};
 use crate::earlier;
@@ -74,18 +73,6 @@ pub(crate) fn run(socket: &Path, options: &ReportOptions) -> Result<Exit, Troubl
         write_out(&summary(&report, &configuration, &file))?;
     }
     Ok(Exit::Done)
-}
-
-/// The newest run in a report; none if the file is no report.
-pub(crate) fn newest_recording(file: &Path) -> Option<Result<Vec<u8>, Trouble>> {
-    // Whatever else is named here may be of any size.
-    let mut head = Vec::new();
-    File::open(file).ok()?.take(512).read_to_end(&mut head).ok()?;
-    tar::files(&head)?;
-    let bytes = std::fs::read(file).ok()?;
-    let recordings = tar::files(&bytes)?.into_iter().filter(|(name, _)| name.ends_with(".rec"));
-    let lacking = || Trouble::new(Exit::Error, format!("{}: there is no recording in this report", file.display()));
-    Some(recordings.max().map(|(_, bytes)| bytes.to_vec()).ok_or_else(lacking))
 }
 
 /// Adds the events of the running daemon and of earlier runs.
