@@ -62,9 +62,9 @@ impl Executor {
         }
         let edges = self.edges_before(it, Action::Start);
         let wait = edges.iter().find_map(|edge| self.start_edge_blocker(edge, edges, survey));
-        // After a failure, a dependent that was running before must be gone.
-        let is_stale = |other: &Local, mandatory: bool| mandatory && is_stopping(other);
-        wait.or_else(|| it.restarting.then(|| self.find_follower(it, is_stale).map(Wait::on)).flatten())
+        // A dependent of its previous instance must be gone.
+        let is_stale = |other: &Local, mandatory: bool| mandatory && other.in_model && is_stopping(other);
+        wait.or_else(|| self.find_follower(it, it.restarting, is_stale).map(Wait::on))
     }
 
     fn start_edge_blocker(&self, edge: &Edge, all: &[Edge], survey: &Survey) -> Option<Wait> {
@@ -124,15 +124,20 @@ impl Executor {
                 (_, Action::Stop) => None,
             }
         };
-        let follower = self.find_follower(it, holds_up);
+        let follower = self.find_follower(it, true, holds_up);
         follower.or_else(|| self.edges_before(it, Action::Stop).iter().find_map(edge_blocker)).map(Wait::on)
     }
 
     /// Returns a resource that stops before `it` and matches. `matches` also learns whether the order is mandatory.
     ///
-    /// The search continues through mandatory dependents that are not active here. Otherwise an address that went first, or a
+    /// A deep search continues through mandatory dependents that are not active here. Otherwise an address that went first, or a
     /// resource on another node, would break the chain.
-    fn find_follower<'a>(&'a self, it: &'a Local, matches: impl Fn(&Local, bool) -> bool) -> Option<&'a Local> {
+    fn find_follower<'a>(
+        &'a self,
+        it: &'a Local,
+        is_deep: bool,
+        matches: impl Fn(&Local, bool) -> bool,
+    ) -> Option<&'a Local> {
         let mut seen: BTreeSet<&ResourceId> = BTreeSet::new();
         // With each resource: whether the rest of its group still has to be searched.
         let mut open = vec![(it, true)];
@@ -148,7 +153,7 @@ impl Executor {
                     return Some(other);
                 }
                 let has_more = other.group != next.group || !self.graph.is_empty() || other.spec.is_copy();
-                if mandatory && has_more && !other.holds() && seen.insert(&other.spec.id) {
+                if is_deep && mandatory && has_more && !other.holds() && seen.insert(&other.spec.id) {
                     open.push((other, other.group != next.group));
                 }
             }

@@ -113,6 +113,18 @@ fn a_predecessor_on_another_node_counts_once_it_has_started() {
     assert_eq!(world.actions(A_WHILE), ["start one"]);
 }
 
+/// Harm: a predecessor whose node was lost starts here under the dependent that is still stopping.
+#[test]
+fn a_start_waits_for_the_stop_of_a_dependent() {
+    let mut world = World::ready(&["one", "two"]);
+    world.assign("one");
+    world.actions(A_WHILE);
+    world.graph("order o Mandatory: two one");
+    world.unassign("one");
+    world.assign("two");
+    assert_eq!(one_by_one(&mut world), ["stop one", "start two"]);
+}
+
 #[test]
 fn one_of_a_set_is_enough() {
     let mut world = World::ready(&["one", "two", "three"]);

@@ -1,12 +1,13 @@
 //! Groups that resources.crm names: they go where its rules put them, in its order.
 
-use super::{Choice, Planner, since};
+use super::{Choice, Planner, since, unmanaged};
 use crate::Cause;
 use crate::verdict::{Obstacle, obstacle};
 use crate::wanted::{Wish, missing};
 use alloc::format;
 use alloc::string::String;
 use hearth_cib::Entry;
+use hearth_graph::Management;
 use hearth_types::{GroupId, GroupSpec, NodeName, plain_name};
 
 impl Planner<'_> {
@@ -18,7 +19,8 @@ impl Planner<'_> {
         };
         let lacks = missing(wish, &self.wishes, true).map(|first| format!("{first} must run before it"));
         let unheard = || self.unheard(group).map(|node| format!("{node} is still checking what runs there"));
-        if let Some(why) = lacks.or_else(unheard) {
+        let stale = || self.stale_dependent(wish).map(|later| format!("{later} must stop before it starts again"));
+        if let Some(why) = lacks.or_else(unheard).or_else(stale) {
             return (format!("waits: {why}"), Some(why));
         }
         let asked = self.record.placements.get(&group.id).filter(|placement| placement.allows(node));
@@ -94,6 +96,35 @@ impl Planner<'_> {
             ((*is_strict && !wish.is_live) || goes) && self.record.model.group(later).is_some_and(is_active)
         };
         wish.before.iter().find(|later| stops(later)).map(|(later, _)| later.clone())
+    }
+
+    /// Returns a mandatory dependent that lost its predecessor and is stopping for that reason. If the predecessor started now,
+    /// the dependent might keep running on what it had from the previous instance.
+    fn stale_dependent<'w>(&self, wish: &'w Wish) -> Option<&'w GroupId> {
+        let mut strict = wish.before.iter().filter(|(_, is_strict)| *is_strict).map(|(later, _)| later);
+        strict.find(|later| self.will_stop(later))
+    }
+
+    /// Returns true if a group is active without a predecessor, and nothing keeps it from stopping.
+    fn will_stop(&self, id: &GroupId) -> bool {
+        let mut id = id.clone();
+        // Bounded, because orders may form a cycle.
+        for _ in 0..self.wishes.len() {
+            let Some((group, wish)) = self.record.model.group(&id).zip(self.wishes.get(&id)) else { return false };
+            let can_stop = |node: &NodeName| {
+                let is_held = obstacle(&self.record, self.view, group, node).is_some_and(|it| it.leave.is_none());
+                !is_held && unmanaged::management(&self.record, self.view, group) == Management::Managed
+            };
+            let is_active = group.resources.iter().any(|member| self.record.active_nodes(&member.id).any(can_stop));
+            if !is_active || missing(wish, &self.wishes, false).is_none() {
+                return false;
+            }
+            match self.stops_first(wish).filter(|_| self.record.assignments.contains_key(&id)) {
+                Some(later) => id = later,
+                None => return true,
+            }
+        }
+        false
     }
 
     /// What speaks for a node.

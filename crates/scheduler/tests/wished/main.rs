@@ -70,6 +70,7 @@ fn cluster(crm: &str) -> Story {
     let configured = hearth_types::ResourceModel { groups: groups(&model), ..Default::default() };
     let nodes = NODES.map(node).to_vec();
     story.decide(Entry::Configure { model: configured, digest: 2, nodes });
+    story.view.graph = hearth_graph::Graph::compile(&model);
     story.view.rules = Rules::new(model, 1);
     story.tell("join a b c");
     story.record.wire_version = hearth_types::NEWEST_WIRE_VERSION;
@@ -165,6 +166,35 @@ fn a_lost_node_frees_what_it_ran_and_all_that_needs_it() {
     let (how, upto) = ("its power is off".to_owned(), story.record.applied);
     story.decide(Entry::Fenced { node: node("b"), admission, how, upto, request: None });
     assert_eq!(rest(&mut story), ["start data on a", "start vip on a", "start web on c"]);
+}
+
+/// Harm: the new instance of a lost resource starts under a dependent that still uses the old one.
+#[test]
+fn a_replacement_starts_only_after_the_dependents_have_stopped() {
+    let crm = "primitive disk Dummy\nprimitive app Dummy\nlocation l disk 100: b\nlocation m app 100: c\n\
+               order o Mandatory: disk app";
+    let mut story = cluster(crm);
+    rest(&mut story);
+    story.tell("leaving b");
+    story.decide(Entry::Unassign { group: "disk".into(), reason: "test".into() });
+    story.tell("report b disk stopped");
+    assert_eq!(rest(&mut story), ["stop app", "start disk on a", "start app on c"]);
+}
+
+#[test]
+fn an_ordered_clone_starts_one_instance_at_a_time() {
+    let mut story = cluster("primitive db Dummy\nclone dbs db meta ordered=true");
+    assert_eq!(rest(&mut story), ["start dbs@a on a", "start dbs@b on b", "start dbs@c on c"]);
+}
+
+#[test]
+fn an_unmanaged_resource_is_not_started_and_stays_where_it_is_found() {
+    let mut story = cluster("primitive db Dummy meta is-managed=false\nlocation l db 100: a");
+    assert!(rest(&mut story).is_empty());
+    story.tell("report c db running");
+    assert_eq!(rest(&mut story), ["start db on c"]);
+    story.tell("leaving c");
+    assert_eq!(rest(&mut story), ["stop db"]);
 }
 
 #[test]
