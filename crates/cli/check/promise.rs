@@ -164,7 +164,7 @@ fn by_watchdog(config: &Config) -> Vec<String> {
 fn cut_off(config: &Config, budget: Duration) -> Option<String> {
     let longest = Some(config.graph.longest_stop(&config.resources)).filter(|longest| *longest > budget)?;
     Some(format!(
-        "self-fence: a group may take {} to stop by its timeouts; one that takes longer than {} is ended by the reset",
+        "self-fence: stopping in order may take {} by the timeouts; a stop that takes longer than {} is ended by the reset",
         span(longest),
         span(budget)
     ))
@@ -181,7 +181,7 @@ fn by_itself(config: &Config) -> Vec<String> {
         None if longest.is_zero() => " (nothing but addresses is to stop)".to_owned(),
         None => {
             format!(
-                " ({} by the timeouts of its slowest group + {} for TERM and KILL)",
+                " ({} by the timeouts of its longest chain of stops + {} for TERM and KILL)",
                 span(longest),
                 span(budget - longest)
             )
