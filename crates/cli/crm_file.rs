@@ -1,9 +1,9 @@
 //! A file in crm syntax or XML: read, complained about, and completed by what has to be assumed.
 
-use crate::page::write_out;
+use crate::page::{clean, write_out};
 use crate::trouble::{Exit, Trouble};
 use crate::view::counted;
-use hearth_placement::{Assumed, Complaint, Level, Model, Places, assume, read as parse};
+use hearth_placement::{Assumed, Complaint, Level, Model, Places, Translation, assume, is_xml, read as parse};
 use hearth_runtime::files::letters;
 use std::fs;
 use std::io::Read;
@@ -25,6 +25,22 @@ pub(crate) struct File {
     pub(crate) complaints: Vec<(usize, usize, Complaint)>,
     /// Where each line begins, to find one again.
     starts: Vec<usize>,
+    /// The file in crm syntax.
+    source: Source,
+}
+
+enum Source {
+    Crm(String),
+    Xml(Translation),
+}
+
+impl Source {
+    fn crm_text(&self) -> &str {
+        match self {
+            Source::Crm(text) => text,
+            Source::Xml(translation) => &translation.text,
+        }
+    }
 }
 
 /// The name and the text of a file; `-` is stdin.
@@ -46,7 +62,8 @@ pub(crate) fn of_text(name: String, text: &str) -> Result<File, Trouble> {
     let (mut model, complaints) = parse(text);
     let now = jiff::Zoned::now();
     model.tell_time(now.timestamp().as_second(), i64::from(now.offset().seconds()));
-    let assumed = assume(&mut model, text);
+    let source = if is_xml(text) { Source::Xml(hearth_placement::translate(text)) } else { Source::Crm(text.into()) };
+    let assumed = assume(&mut model, source.crm_text());
     let places = Places::new(text);
     let placed = complaints.into_iter().map(|complaint| {
         let (line, column) = places.of(complaint.at.start);
@@ -54,7 +71,7 @@ pub(crate) fn of_text(name: String, text: &str) -> Result<File, Trouble> {
     });
     let ends = text.bytes().enumerate().filter(|(_, byte)| *byte == b'\n').map(|(at, _)| at + 1);
     let starts = std::iter::once(0).chain(ends).collect();
-    let file = File { name, model, assumed, complaints: placed.collect(), starts };
+    let file = File { name, model, assumed, complaints: placed.collect(), starts, source };
     for (line, column, complaint) in file.complaints.iter().filter(|(_, _, it)| it.level == Level::Error) {
         let mut wrong = Trouble::new(Exit::Configuration, complaint.title.clone());
         if !complaint.help.is_empty() {
@@ -108,39 +125,73 @@ impl File {
         self.starts.partition_point(|start| *start <= offset)
     }
 
-    /// What hearthd would not run, or in another way: line, and what to know.
+    /// Returns what hearthd would refuse or do differently, each with its line.
     pub(crate) fn beyond_hearthd(&self) -> Vec<(usize, String)> {
-        let beyond = self.model.beyond_hearthd().into_iter().map(|beyond| {
-            let help = if beyond.help.is_empty() { String::new() } else { format!(" ({})", beyond.help) };
-            (self.line(beyond.at.start), format!("{}{help}", beyond.title))
-        });
-        let mut found: Vec<(usize, String)> = beyond.collect();
-        for (line, _, complaint) in self.complaints.iter().filter(|(_, _, it)| it.level == Level::Unsupported) {
-            let help = if complaint.help.is_empty() { String::new() } else { format!(" ({})", complaint.help) };
-            found.push((*line, format!("{}{help}", complaint.title)));
-        }
+        let mut found = self.left_out();
+        found.extend(self.objections());
         found.sort();
+        found.dedup();
         found
+    }
+
+    /// Returns the parts of the XML that its translation lacks, each with its line.
+    fn left_out(&self) -> Vec<(usize, String)> {
+        let Source::Xml(translation) = &self.source else { return Vec::new() };
+        translation.complaints.iter().map(|it| (self.line(it.at.start), with_help(&it.title, &it.help))).collect()
+    }
+
+    /// Returns what `hearth check` objects to in the crm syntax, each with its line in the file.
+    fn objections(&self) -> Vec<(usize, String)> {
+        let mut all = crate::hearthd_check::objections(self.source.crm_text(), &self.assumed.nodes);
+        // Without `node` lines, the real nodes are unknown.
+        all.retain(|it| it.code != "unknown-node" || !self.model.nodes.is_empty());
+        let located = all.into_iter().map(|it| {
+            let offset = it.span.map_or(0, |span| match &self.source {
+                Source::Crm(_) => span.start,
+                Source::Xml(translation) => translation.origin(span.start).start,
+            });
+            (self.line(offset), with_help(&it.title, &it.help.unwrap_or_default()))
+        });
+        let mut located: Vec<_> = located.collect();
+        located.sort();
+        located
+    }
+
+    /// Fails if the file has errors or its translation is incomplete. Prints each part that is left out.
+    fn require_complete(&self) -> Result<Exit, Trouble> {
+        let left_out = self.left_out();
+        for (line, text) in &left_out {
+            Trouble::new(Exit::Configuration, text).print(&format!("{}:{line}", self.name));
+        }
+        self.verdict()?;
+        match left_out.is_empty() {
+            true => Ok(Exit::Done),
+            false => Err(Trouble::new(Exit::Configuration, format!("the translation of {} is incomplete", self.name))),
+        }
     }
 }
 
-/// `hearth configure to-crm`: the file in crm syntax.
+fn with_help(title: &str, help: &str) -> String {
+    if help.is_empty() { title.to_owned() } else { format!("{title} ({help})") }
+}
+
+/// `hearth configure to-crm`: prints the file in crm syntax, and warns about what hearthd will not run.
 pub(crate) fn translate(path: &Path) -> Result<Exit, Trouble> {
     let file = read(path)?;
-    write_out(&in_crm_syntax(&file))?;
-    file.verdict()
+    // The comments survive a redirection into resources.crm.
+    let comment = |(line, text): &(usize, String)| format!("# INCOMPLETE: line {line} of the XML: {}\n", clean(text));
+    write_out(&(file.left_out().iter().map(comment).collect::<String>() + file.source.crm_text()))?;
+    if file.verdict().is_ok() {
+        for (line, text) in file.objections() {
+            Trouble::new(Exit::Done, format!("warning: {text}")).print(&format!("{}:{line}", file.name));
+        }
+    }
+    file.require_complete()
 }
 
-/// XML in crm syntax; refused if anything of it is wrong.
+/// Returns XML in crm syntax. Fails if anything in it is wrong or would be left out.
 pub(crate) fn translated(path: &Path, text: &str) -> Result<String, Trouble> {
     let file = of_text(path.display().to_string(), text)?;
-    file.verdict()?;
-    Ok(in_crm_syntax(&file))
-}
-
-fn in_crm_syntax(file: &File) -> String {
-    let mut model = file.model.clone();
-    // What was only assumed so that something runs is none of the file.
-    model.units.retain(|unit| !unit.id().at.is_empty());
-    hearth_placement::write(&model)
+    file.require_complete()?;
+    Ok(file.source.crm_text().to_owned())
 }

@@ -27,6 +27,7 @@ mod generate;
 mod habits;
 #[path = "../daemon/options.rs"]
 mod hearthd;
+mod hearthd_check;
 mod lvs;
 mod monitor;
 mod moves;

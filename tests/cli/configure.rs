@@ -130,3 +130,24 @@ fn a_refused_option_blocks_a_change_until_it_is_removed() {
     let (code, said) = add("a");
     assert!(code != Some(6) && said.contains("hearthd is not running"), "{code:?}: {said}");
 }
+
+/// Harm: a part of a CIB is lost on import, and the exit code reports success.
+#[test]
+fn an_incomplete_translation_fails_and_is_not_loaded() {
+    let folder = folder_with("");
+    let file = folder.path().join("cib.xml");
+    let translate = |section: &str| {
+        let resources = "<resources><primitive id='web' class='lsb' type='webserver'/></resources>";
+        std::fs::write(&file, format!("<cib><configuration>{resources}\n{section}</configuration></cib>")).unwrap();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
+        let output = command.env_clear().args(["configure", "to-crm"]).arg(&file).output().unwrap();
+        (output.status.code(), String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap())
+    };
+    let complete = translate("<alerts><alert id='log' path='/bin/true'/></alerts>");
+    assert_eq!(complete, (Some(0), "primitive web lsb:webserver\nalert log /bin/true\n".into(), String::new()));
+    let (code, text, errors) = translate("<acls><acl_target id='guest'/></acls>");
+    assert!(code == Some(6) && errors.contains("cib.xml:2: `<acl_target id=\"guest\">` is left out"), "{errors}");
+    assert!(text.starts_with("# INCOMPLETE: line 2") && text.ends_with("primitive web lsb:webserver\n"), "{text}");
+    let (code, said) = configure(folder.path(), Path::new("/nonexistent"), &["load", "--yes", file.to_str().unwrap()]);
+    assert!(code == Some(6) && said.contains("is incomplete"), "{said}");
+}

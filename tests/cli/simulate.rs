@@ -82,3 +82,22 @@ fn wrong_files_are_refused_in_words() {
     let (_, stderr, code) = said(&hearth(&["simulate", "--lost", "n3"], SHOP.as_bytes()));
     assert!(stderr.contains("its nodes are: n1 n2") && code == Some(3), "{code:?} {stderr}");
 }
+
+/// Harm: an operator migrates on the word of `simulate`, and hearthd then refuses to start.
+#[test]
+fn a_file_that_check_refuses_is_not_said_to_run() {
+    for (lines, words) in [
+        ("primitive twin IPaddr2 params ip=192.0.2.9", "192.0.2.9"),
+        ("primitive pdu stonith:fence_pdu", "pcmk_host_list"),
+        ("fencing_topology n1: missing", "no fence device"),
+        ("location l vip rule 5: #is_dc eq true", "#is_dc"),
+        ("node n3 attributes master-db=1001", "promotion score"),
+    ] {
+        let (stdout, stderr, code) = said(&hearth(&["simulate", "--json"], format!("{SHOP}{lines}\n").as_bytes()));
+        assert_eq!(code, Some(0), "{stderr}");
+        let hearthd = &serde_json::from_str::<Value>(&stdout).unwrap()["hearthd"];
+        let reason = &hearthd["not_yet"][0];
+        assert!(hearthd["runs_it"] == false && reason["line"] == 10, "{lines}: {hearthd}");
+        assert!(reason["text"].as_str().unwrap().contains(words), "{lines}: {hearthd}");
+    }
+}

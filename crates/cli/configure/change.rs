@@ -52,7 +52,7 @@ struct Checked {
 /// The text of a file in crm syntax; of XML its translation.
 fn text_of(path: &Path) -> Result<(String, String), Trouble> {
     let (name, text) = crate::crm_file::text_of(path)?;
-    match text.trim_start().starts_with('<') {
+    match hearth_placement::is_xml(&text) {
         true => Ok((name, crate::crm_file::translated(path, &text)?)),
         false => Ok((name, text)),
     }

@@ -102,3 +102,17 @@ fn digests_are_those_of_the_released_versions() {
     assert_eq!(with_timeout.resources, config(WEB).resources);
     assert_eq!(digest(&with_timeout).0, digest(&config(WEB)).0);
 }
+
+/// Harm: the pager stays silent after a migration from Pacemaker.
+#[test]
+fn an_alert_of_the_file_takes_effect_or_is_refused() {
+    let alerts = config(&format!("{WEB}\nalert pager /opt/page to night to {{ \"day shift\" }}\n")).cluster.alerts;
+    let [script] = &alerts.scripts[..] else { panic!("{} scripts", alerts.scripts.len()) };
+    assert_eq!((&*script.program, script.recipients.join("|")), ("/opt/page", "night|day shift".into()));
+    for wrong in
+        ["page", "/opt/page night", "/opt/page to", "/opt/page select nodes", "/opt/page to { a meta timeout=5 }"]
+    {
+        let parsed = read(&format!("{WEB}\nalert pager {wrong}\n"));
+        assert!(parsed.config.is_none() && parsed.complaints.iter().any(|it| it.code == "bad-alert"), "{wrong}");
+    }
+}

@@ -1,6 +1,7 @@
 //! What a file asks for and no hearthd does yet.
 
 use crate::model::{Model, OnFail, Operation};
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -58,7 +59,25 @@ impl Model {
                 });
             }
         }
+        found.extend(self.written_promotion_scores());
         found.sort_by_key(|beyond| beyond.at.start);
         found
+    }
+
+    /// Returns the nodes that have a `master-RESOURCE` attribute for a promotable clone. An agent cannot withdraw a score from
+    /// the file, so obeying it could promote an outdated instance.
+    fn written_promotion_scores(&self) -> impl Iterator<Item = Beyond> {
+        let promotable = self.units.iter().filter(|unit| unit.meta(&self.defaults).promotable == Some(true));
+        let names: BTreeSet<&str> = promotable.flat_map(|unit| &unit.members).map(|it| &*it.id.text).collect();
+        self.nodes.iter().filter_map(move |node| {
+            let is_score = |name: &str| Some(names.contains(name.strip_prefix("master-")?.split(':').next()?));
+            let (name, _) = node.attributes.iter().find(|(name, _)| is_score(name) == Some(true))?;
+            Some(Beyond {
+                at: node.name.at.clone(),
+                title: format!("the promotion score `{name}` of `{}` is ignored", node.name.text),
+                help: "only scores that the agent sets count; to prefer a node, write a location with role=Promoted",
+                is_refused: false,
+            })
+        })
     }
 }

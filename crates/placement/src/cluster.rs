@@ -1,6 +1,6 @@
 //! The model with numbers in place of names, ready to be placed.
 
-use crate::model::{Action, Constraint, Kind as OrderKind, Model, Order, Role, Target, Unit};
+use crate::model::{Action, Constraint, Kind as OrderKind, Model, Node, Order, Role, Target, Unit};
 use crate::pairs::After;
 use crate::score::{INFINITY, Score};
 use crate::waits::Wait;
@@ -119,6 +119,8 @@ pub(crate) struct Traits {
 pub(crate) struct Cluster<'a> {
     pub(crate) model: &'a Model,
     pub(crate) nodes: Vec<String>,
+    /// By node: its `node` line, if the file has one.
+    pub(crate) definitions: Vec<Option<&'a Node>>,
     /// Place of each node when sorted by name as text.
     pub(crate) rank: Vec<usize>,
     pub(crate) room: Vec<Vec<i64>>,
@@ -157,6 +159,7 @@ impl<'a> Cluster<'a> {
         let places = nodes.iter().enumerate().map(|(at, name)| (name.to_lowercase(), at)).collect();
         let mut cluster = Cluster {
             model,
+            definitions: vec![None; nodes.len()],
             rank,
             room: vec![Vec::new(); nodes.len()],
             nodes,
@@ -233,6 +236,7 @@ impl<'a> Cluster<'a> {
         self.room = vec![vec![0; kinds.len()]; self.nodes.len()];
         for node in &model.nodes {
             let Some(at) = self.node(&node.name.text) else { continue };
+            self.definitions[at] = Some(node);
             for (name, amount) in &node.room {
                 self.room[at][kinds[name.as_str()]] = *amount;
             }

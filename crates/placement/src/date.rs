@@ -3,7 +3,6 @@
 use crate::model::{Comparison, Constraint, Meta, Model, Operation, Rule, Test, Wish, Worth};
 use crate::score::Score;
 use alloc::vec::Vec;
-use core::fmt;
 use serde::{Deserialize, Serialize};
 
 const DAY: i64 = 86_400;
@@ -76,11 +75,6 @@ impl Field {
         // crmsh's manual has the second one.
         let name = if name == "yearsdays" { "yeardays" } else { name };
         NAMES.iter().find(|(known, _)| *known == name).map(|(_, field)| *field)
-    }
-
-    /// Its name.
-    pub(crate) fn name(self) -> &'static str {
-        NAMES.iter().find(|(_, field)| *field == self).map_or("", |(name, _)| name)
     }
 
     fn of(self, seconds: i64) -> i64 {
@@ -176,17 +170,6 @@ impl Moment {
         let days = days_of(month.div_euclid(12), month.rem_euclid(12) + 1, day);
         let seconds = seconds.clamp(-(DAY << 24), DAY << 24);
         Moment { seconds: days * DAY + self.seconds.rem_euclid(DAY) + seconds, ..self }
-    }
-}
-
-impl fmt::Display for Moment {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ((year, month, day), second) = (civil(self.seconds.div_euclid(DAY)), self.seconds.rem_euclid(DAY));
-        let (hours, minutes, seconds) = (second / 3_600, second / 60 % 60, second % 60);
-        write!(f, "{year:04}-{month:02}-{day:02}T{hours:02}:{minutes:02}:{seconds:02}")?;
-        let Some(ahead) = self.ahead else { return Ok(()) };
-        let sign = if ahead < 0 { '-' } else { '+' };
-        write!(f, "{sign}{:02}:{:02}", ahead.abs() / 3_600, ahead.abs() / 60 % 60)
     }
 }
 

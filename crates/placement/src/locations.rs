@@ -1,6 +1,7 @@
 //! What locations say of nodes, by name or by the attributes that those have.
 
 use crate::cluster::Cluster;
+use crate::compare::Numbers;
 use crate::model::{Comparison, Constraint, Role, Rule, Test, Wish, Worth};
 use crate::score::{INFINITY, Score, add};
 use alloc::borrow::Cow;
@@ -25,7 +26,7 @@ impl Cluster<'_> {
 
     /// An attribute that the file gives a node.
     pub(crate) fn written(&self, node: usize, name: &str) -> Option<&str> {
-        let written = self.model.nodes.get(node).filter(|written| written.name.text == self.nodes[node])?;
+        let written = self.definitions[node]?;
         written.attributes.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
     }
 
@@ -40,8 +41,8 @@ impl Cluster<'_> {
             Test::Rule(inner) => self.holds(inner, node),
             Test::Date(_) => false,
             Test::Defined(name, wanted) => self.attribute(node, name).is_some() == *wanted,
-            Test::Compare { attribute, how, value, as_text } => match self.attribute(node, attribute) {
-                Some(have) => compared(&have, *how, value, *as_text),
+            Test::Compare { attribute, how, value, as_text, numbers } => match self.attribute(node, attribute) {
+                Some(have) => compared(&have, *how, value, (!as_text).then_some(*numbers)),
                 None => *how == Comparison::Other,
             },
         };
@@ -97,13 +98,10 @@ impl Cluster<'_> {
     }
 }
 
-fn compared(have: &str, how: Comparison, want: &str, as_text: bool) -> bool {
-    let numbers = || Some((number(have)?, number(want)?));
-    let order = match numbers().filter(|_| !as_text) {
-        Some((have, want)) => have.partial_cmp(&want),
-        None => Some(have.cmp(want)),
-    };
-    let Some(order) = order else { return false };
+/// Compares as text, ignoring case, unless `numbers` is given and both values are numbers.
+fn compared(have: &str, how: Comparison, want: &str, numbers: Option<Numbers>) -> bool {
+    let order = numbers.and_then(|numbers| numbers.compare(have, want));
+    let order = order.unwrap_or_else(|| have.to_ascii_lowercase().cmp(&want.to_ascii_lowercase()));
     match how {
         Comparison::Equal => order.is_eq(),
         Comparison::Other => order.is_ne(),
@@ -112,9 +110,4 @@ fn compared(have: &str, how: Comparison, want: &str, as_text: bool) -> bool {
         Comparison::More => order.is_gt(),
         Comparison::AtLeast => order.is_ge(),
     }
-}
-
-fn number(text: &str) -> Option<f64> {
-    let plain = text.bytes().all(|byte| byte.is_ascii_digit() || matches!(byte, b'-' | b'+' | b'.'));
-    text.parse().ok().filter(|_| plain)
 }

@@ -392,6 +392,9 @@ pub enum Test {
         value: String,
         /// As text, even if both are numbers.
         as_text: bool,
+        /// How the values are read otherwise.
+        #[serde(default)]
+        numbers: crate::Numbers,
     },
     /// Another rule.
     Rule(Rule),

@@ -1,6 +1,6 @@
 //! What does not run after all, because something that must run first does not.
 
-use crate::cluster::{Kind, Needs};
+use crate::cluster::{Edge, Kind, Needs};
 use crate::model::Role;
 use crate::place::{Because, Placing, Running};
 use alloc::vec;
@@ -29,6 +29,8 @@ struct Orders<'a, 'b> {
     first: Vec<Vec<usize>>,
     changed: Vec<usize>,
     is_queued: Vec<bool>,
+    /// By unit: it should be promoted, but a constraint prevents that.
+    is_demoted: Vec<bool>,
 }
 
 /// Takes away what may not run, and says where the rest does, and why something does not.
@@ -54,8 +56,8 @@ pub(crate) fn settle(placing: &mut Placing<'_>) -> (Vec<Running>, Vec<Option<Dow
         first[needs.first.0].push(at);
     }
     let changed = (0..cluster.pieces.len()).rev().collect();
-    let is_queued = vec![true; cluster.pieces.len()];
-    let mut orders = Orders { placing, running, down, first, changed, is_queued };
+    let (is_queued, is_demoted) = (vec![true; cluster.pieces.len()], vec![false; cluster.pieces.len()]);
+    let mut orders = Orders { placing, running, down, first, changed, is_queued, is_demoted };
     while let Some(unit) = orders.changed.pop() {
         orders.is_queued[unit] = false;
         orders.spread(unit);
@@ -172,16 +174,13 @@ impl Orders<'_, '_> {
                 self.first[unit].push(at);
                 self.keep_beside(&needs);
             } else if needs.then_promoted {
-                let mut changed = false;
-                for member in cluster.pieces[needs.then.0].members.clone() {
-                    self.running[member].iter_mut().for_each(|(_, promoted)| changed |= core::mem::take(promoted));
-                }
-                if changed {
-                    self.queue(needs.then.0);
-                }
+                self.demote(needs.then.0);
             } else {
                 self.take_down(needs.then, Down::After(unit));
             }
+        }
+        if self.is_demoted[unit] {
+            self.block_followers(unit, |edge| edge.leader_role == Some(Role::Promoted));
         }
         // Who should start and cannot takes along who must follow it.
         let blocked = &self.placing.facts.blocked;
@@ -191,13 +190,32 @@ impl Orders<'_, '_> {
             Some(_) => true,
             None => self.running[member].is_empty() || blocked.range((member, 0)..(member + 1, 0)).next().is_some(),
         };
-        if cluster.items[piece.item].kind == Kind::Group || !piece.members.clone().all(is_stuck) {
-            return;
+        if cluster.items[piece.item].kind != Kind::Group && piece.members.clone().all(is_stuck) {
+            self.block_followers(unit, |_| true);
         }
-        for edge in cluster.items[piece.item].ties.leads.iter().map(|at| &cluster.edges[*at]) {
-            if edge.weight >= crate::score::INFINITY && edge.follower_role != Some(Role::Promoted) {
-                self.take_down(cluster.place(edge.follower), Down::After(unit));
+    }
+
+    /// Keeps the followers of a unit's mandatory colocations from reaching their colocated role.
+    fn block_followers(&mut self, unit: usize, applies: fn(&Edge) -> bool) {
+        let cluster = self.placing.cluster;
+        let edges = cluster.items[cluster.pieces[unit].item].ties.leads.iter().map(|at| &cluster.edges[*at]);
+        for edge in edges.filter(|edge| edge.weight >= crate::score::INFINITY && applies(edge)) {
+            match edge.follower_role {
+                Some(Role::Promoted) => self.demote(cluster.place(edge.follower).0),
+                _ => self.take_down(cluster.place(edge.follower), Down::After(unit)),
             }
+        }
+    }
+
+    /// Cancels the promotion of every instance of a unit.
+    fn demote(&mut self, unit: usize) {
+        let mut changed = false;
+        for member in self.placing.cluster.pieces[unit].members.clone() {
+            self.running[member].iter_mut().for_each(|(_, promoted)| changed |= core::mem::take(promoted));
+        }
+        if changed {
+            self.is_demoted[unit] = true;
+            self.queue(unit);
         }
     }
 }

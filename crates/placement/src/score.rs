@@ -32,10 +32,13 @@ impl Score {
             b'+' => (false, &text[1..]),
             _ => (false, text),
         };
+        // Pacemaker ignores a fraction.
+        let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+        let whole = bare.split_once('.').filter(|(_, fraction)| is_number(fraction)).map_or(bare, |(whole, _)| whole);
         let value = if bare.eq_ignore_ascii_case("inf") || bare.eq_ignore_ascii_case("infinity") {
             i64::from(INFINITY)
-        } else if !bare.is_empty() && bare.bytes().all(|byte| byte.is_ascii_digit()) {
-            bare.parse().unwrap_or(i64::MAX)
+        } else if is_number(whole) {
+            whole.parse().unwrap_or(i64::MAX)
         } else {
             return None;
         };

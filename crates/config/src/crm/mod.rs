@@ -1,6 +1,7 @@
 //! resources.crm, as crmsh prints it (`crm configure show`): fence devices here, what is to run in [`resources`]. What is of
 //! Pacemaker and means the same here is taken, what is not is refused with its place; nothing is dropped without a word.
 
+mod alert;
 mod resources;
 mod scope;
 mod shared;
@@ -86,6 +87,7 @@ impl Crm<'_> {
         match name.text.to_ascii_lowercase().as_str() {
             "location" if names_device => self.location(name, rest),
             "clone" if names_device => self.clone_of(name, rest),
+            "alert" => self.alert(name, rest),
             "fencing_topology" => self.topology(name, rest),
             "property" => rest.iter().for_each(|token| self.property(token)),
             "node" => rest.iter().for_each(|token| self.needs_resources(Context::Node, token)),

@@ -11,7 +11,7 @@ use alloc::string::String;
 /// The one script that is known by its name: the agent of `haresources`, which mails an alert as well.
 const MAIL_TO: &str = "MailTo";
 /// Scripts times recipients: each has a queue of its own.
-const RECEIVERS_MAX: usize = 32;
+pub(crate) const RECEIVERS_MAX: usize = 32;
 
 impl Reader<'_> {
     pub(super) fn alert(&mut self, name: &Word<'_>, words: &[Word<'_>]) {

@@ -16,6 +16,7 @@ use crate::name::{core, no_name, no_sign};
 use crate::report::{Report, error, note, warning};
 use crate::secret::head;
 use crate::{Alerts, ClusterConfig, Environment, Fencing, Logging, Permits, Sources, Timing, quotes};
+pub(crate) use alert::RECEIVERS_MAX;
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
 use alloc::format;

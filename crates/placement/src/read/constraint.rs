@@ -2,26 +2,83 @@
 
 use super::crm::id;
 use super::draft::{Draft, score};
-use super::values::{boolean, role};
-use crate::date::{self, Field};
-use crate::model::{
-    Action, Comparison, Constraint, Kind, Location, Name, Order, Parts, Role, Rule, Set, Test, Together, Wish, Worth,
-};
+use super::rule::rule;
+use super::values::{Setting, boolean, role};
+use crate::model::{Action, Constraint, Kind, Location, Name, Order, Parts, Role, Set, Together, Wish};
+use crate::options::{Context, Lookup};
+use crate::report::UNSUPPORTED_OPTION;
 use crate::score::Score;
 use alloc::format;
 use alloc::string::ToString;
 use alloc::vec::Vec;
-use core::ops::Range;
 
 const LOCATION: &str = "write: location ID RESOURCE 100: NODE, or rule -inf: ATTRIBUTE eq VALUE";
 const COLOCATION: &str = "write: colocation ID inf: FOLLOWER LEADER";
 const ORDER: &str = "write: order ID Mandatory: FIRST THEN";
+
+/// Returns the word as an option if it is NAME=VALUE. crmsh writes some names with a `$`.
+fn option(word: &Name) -> Option<Setting<'_>> {
+    let (name, value) = word.text.split_once('=')?;
+    Some(Setting { name: name.trim_start_matches('$'), value, at: word.at.clone() })
+}
+
+/// The options of a location.
+#[derive(Default)]
+struct LocationOptions {
+    role: Option<Role>,
+    exclusive: bool,
+}
+
+impl LocationOptions {
+    /// Reads the leading NAME=VALUE words, and returns the rest.
+    fn read<'w>(&mut self, draft: &mut Draft<'_>, mut words: &'w [Name]) -> &'w [Name] {
+        while let Some(option) = words.first().and_then(option) {
+            if option.name != "id" && option.is_obeyed(Context::Location, &mut draft.report) {
+                match option.name.eq_ignore_ascii_case("role") {
+                    true => self.role = role(option.value),
+                    false => self.exclusive = true,
+                }
+            }
+            words = &words[1..];
+        }
+        words
+    }
+
+    /// Reads the words of `{ RESOURCE[:ROLE] ... }`, and returns the resources.
+    fn read_set(&mut self, draft: &mut Draft<'_>, words: &[Name]) -> Vec<Name> {
+        let (mut members, mut roles) = (Vec::new(), Vec::new());
+        for word in words {
+            let bare = Name { text: word.text.trim_matches(['{', '}']).to_string(), at: word.at.clone() };
+            if let Some(option) = option(&bare) {
+                match option.name {
+                    "role" => _ = self.read(draft, core::slice::from_ref(&bare)),
+                    _ => _ = option.is_obeyed(Context::Set, &mut draft.report),
+                }
+            } else if !bare.text.is_empty() {
+                let (name, suffix) = bare.text.split_once(':').unwrap_or((&bare.text, "Started"));
+                members.push(Name { text: name.to_string(), at: word.at.clone() });
+                roles.push(role(suffix).map(|role| role == Role::Promoted));
+            }
+        }
+        match roles.iter().position(|role| role.is_none() || *role != roles[0]) {
+            Some(index) => {
+                let title = "the resources of a location must all have the same, valid role";
+                let help = "write one location for each role";
+                draft.report.unsupported(UNSUPPORTED_OPTION, &members[index].at, title, help);
+            }
+            None if roles.first() == Some(&Some(true)) => self.role = Some(Role::Promoted),
+            None => {}
+        }
+        members
+    }
+}
 
 /// `location ID WHAT [role=ROLE] SCORE: NODE`, or rules.
 pub(super) fn location(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
     let Some(id) = id(draft, at, rest, LOCATION) else { return };
     let incomplete = |draft: &mut Draft<'_>, title: &str| draft.report.error("incomplete", &id.at, title, LOCATION);
     let (mut of, mut pattern, mut words) = (Vec::new(), None, &rest[1..]);
+    let mut options = LocationOptions::default();
     let Some(first) = words.first() else { return incomplete(draft, "this location names no resource") };
     if first.text.len() > 2 && first.text.starts_with('/') && first.text.ends_with('/') {
         pattern = Some(Name { text: first.text[1..first.text.len() - 1].to_string(), at: first.at.clone() });
@@ -30,38 +87,20 @@ pub(super) fn location(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
         let Some(end) = words.iter().position(|word| word.text.ends_with('}')) else {
             return draft.report.error("brackets", &first.at, "this { has no end", "write: { RESOURCE RESOURCE }");
         };
-        for word in &words[..=end] {
-            let text = word.text.trim_matches(['{', '}']);
-            if !text.is_empty() && !text.contains('=') {
-                of.push(Name { text: text.split(':').next().unwrap_or(text).to_string(), at: word.at.clone() });
-            }
-        }
+        of = options.read_set(draft, &words[..=end]);
         words = &words[end + 1..];
     } else {
         of.push(first.clone());
         words = &words[1..];
     }
-    let (mut role_of, mut exclusive) = (None, false);
-    while let Some((name, value)) = words.first().and_then(|word| word.text.split_once('=')) {
-        match name.trim_start_matches('$') {
-            "role" => role_of = known_role(draft, value, &words[0]),
-            "resource-discovery" if value == "exclusive" => exclusive = true,
-            "resource-discovery" if value != "always" => {
-                let title = format!("`{}`: Hearth knows where something may run without looking there", words[0].text);
-                draft.report.note("discovery", &words[0].at, title, "");
-            }
-            _ => {}
-        }
-        words = &words[1..];
-    }
+    words = options.read(draft, words);
     let Some(next) = words.first() else { return incomplete(draft, "this location says neither score nor rule") };
     let mut wishes = Vec::new();
     if next.text.eq_ignore_ascii_case("rule") {
-        for rule in words.split(|word| word.text.eq_ignore_ascii_case("rule")).filter(|words| !words.is_empty()) {
-            wishes.extend(self::rule(draft, rule).map(Wish::Rule));
-        }
-        if wishes.is_empty() {
-            return;
+        while words.len() > 1 {
+            let Some((rule, rest)) = rule(draft, words, false) else { return };
+            wishes.push(Wish::Rule(rule));
+            words = rest;
         }
     } else {
         let Some((text, after)) = score_word(next) else {
@@ -76,16 +115,19 @@ pub(super) fn location(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
         let Some(score) = score(text, &next.at, &mut draft.report) else { return };
         let node = after.map(|text| Name { text: text.to_string(), at: next.at.clone() }).or(words.get(1).cloned());
         let Some(node) = node else { return incomplete(draft, "this location names no node") };
-        if let Some((_, value)) = words.get(2).and_then(|word| word.text.split_once("role=")) {
-            role_of = known_role(draft, value, &words[2]);
-        }
+        words = options.read(draft, &words[if after.is_some() { 1 } else { 2 }..]);
         wishes.push(Wish::Node(score, node));
+    }
+    if let Some(extra) = words.first() {
+        let title = "the location ends before this word, so the rest of the line has no effect";
+        let help = "write one location for each node; if another definition begins here, put it on a new line";
+        draft.report.unsupported(UNSUPPORTED_OPTION, &extra.at, title, help);
     }
     if id.text.starts_with("cli-") {
         let title = format!("`{}` was left over from a move", id.text);
         draft.report.note("left-over", &id.at, title, "remove it, unless it is meant for good");
     }
-    let location = Location { id: id.clone(), of, role: role_of, wishes, exclusive };
+    let location = Location { id: id.clone(), of, role: options.role, wishes, exclusive: options.exclusive };
     draft.constraint(id, Constraint::Location(location), pattern);
 }
 
@@ -95,120 +137,13 @@ fn score_word(word: &Name) -> Option<(&str, Option<&str>)> {
     Some((text, (!after.is_empty()).then_some(after)))
 }
 
-fn known_role(draft: &mut Draft<'_>, text: &str, at: &Name) -> Option<Role> {
+pub(super) fn known_role(draft: &mut Draft<'_>, text: &str, at: &Name) -> Option<Role> {
     let found = role(text);
     if found.is_none() {
         let title = format!("`{text}` is no role");
         draft.report.error("bad-role", &at.at, title, "roles are Started, Promoted and Unpromoted");
     }
     found
-}
-
-fn rule(draft: &mut Draft<'_>, words: &[Name]) -> Option<Rule> {
-    let (rule, rest) = rule_before(draft, words, false)?;
-    debug_assert!(rest.is_empty(), "a location ends with its last rule");
-    Some(rule)
-}
-
-/// What stands behind `rule`: `[$id=X] [role=ROLE] SCORE: TEST { and|or TEST }`; options may follow it.
-pub(super) fn rule_before<'w>(
-    draft: &mut Draft<'_>,
-    mut words: &'w [Name],
-    has_options: bool,
-) -> Option<(Rule, &'w [Name])> {
-    let begin = &words[0];
-    let (mut role_of, mut worth) = (None, Worth::Score(Score::MUST));
-    while let Some((name, value)) = words.first().and_then(|word| word.text.split_once('=')) {
-        if name.trim_start_matches('$').eq_ignore_ascii_case("role") {
-            role_of = known_role(draft, value, &words[0]);
-        }
-        words = &words[1..];
-    }
-    if let Some(text) = words.first().and_then(|word| word.text.strip_suffix(':')) {
-        worth = Score::parse(text).map_or_else(|| Worth::Attribute(text.to_string()), Worth::Score);
-        words = &words[1..];
-    }
-    let (mut tests, mut joint) = (Vec::new(), None::<&Name>);
-    loop {
-        let (test, used) = test(draft, words, begin)?;
-        tests.push(test);
-        words = &words[used..];
-        let Some(next) = words.first().filter(|next| !has_options || !next.text.contains('=')) else { break };
-        let is_joint = next.text.eq_ignore_ascii_case("and") || next.text.eq_ignore_ascii_case("or");
-        if !is_joint || joint.is_some_and(|joint| !joint.text.eq_ignore_ascii_case(&next.text)) {
-            let title = format!("`{}` cannot stand here in a rule", next.text);
-            draft.report.error("bad-rule", &next.at, title, "tests are joined by `and` alone, or by `or` alone");
-            return None;
-        }
-        joint = Some(next);
-        words = &words[1..];
-    }
-    let any = joint.is_some_and(|joint| joint.text.eq_ignore_ascii_case("or"));
-    Some((Rule { role: role_of, worth, any, tests }, words))
-}
-
-fn test(draft: &mut Draft<'_>, words: &[Name], begin: &Name) -> Option<(Test, usize)> {
-    let wrong = |draft: &mut Draft<'_>, at: &Name, title: &str| {
-        draft.report.error("bad-rule", &at.at, title, "write: defined NAME, or NAME eq VALUE");
-        None
-    };
-    match words {
-        [] => wrong(draft, begin, "this rule has no test, or ends too early"),
-        [date, how, ..] if date.text.eq_ignore_ascii_case("date") => time(draft, words, how),
-        [how, name, ..] if how.text.eq_ignore_ascii_case("defined") => {
-            Some((Test::Defined(name.text.clone(), true), 2))
-        }
-        [how, name, ..] if how.text.eq_ignore_ascii_case("not_defined") => {
-            Some((Test::Defined(name.text.clone(), false), 2))
-        }
-        [name, how, value, ..] => {
-            let (kind, how_text) = how.text.split_once(':').unwrap_or(("", &how.text));
-            let Some(found) = comparison(how_text) else {
-                return wrong(draft, how, &format!("`{}` compares nothing: eq, ne, lt, lte, gt or gte", how.text));
-            };
-            let as_text = kind.eq_ignore_ascii_case("string");
-            let (attribute, value) = (name.text.clone(), value.text.clone());
-            Some((Test::Compare { attribute, how: found, value, as_text }, 3))
-        }
-        [last, ..] => wrong(draft, last, "this rule ends too early"),
-    }
-}
-
-/// `date lt 2030-01-31`, `date in_range start=... end=...`, `date date_spec hours=9-16 weekdays=1-5`
-fn time(draft: &mut Draft<'_>, words: &[Name], how: &Name) -> Option<(Test, usize)> {
-    no_dates(draft, &words[0].at);
-    let is_part = |name: &str| matches!(name, "start" | "end" | "days") || Field::named(name).is_some();
-    let pairs = words[2..].iter().map_while(|word| word.text.split_once('=').filter(|(name, _)| is_part(name)));
-    let pairs: Vec<(&str, &str)> = pairs.collect();
-    // A single moment may stand without its name.
-    let bare = words.get(2).filter(|_| pairs.is_empty());
-    let named = bare.map(|word| (if how.text.eq_ignore_ascii_case("gt") { "start" } else { "end" }, &*word.text));
-    let used = 2 + pairs.len() + usize::from(bare.is_some());
-    let Some(when) = date::read(&how.text, pairs.into_iter().chain(named)) else {
-        let help = "write: date gt 2030-01-31, date in_range start=... end=..., or date date_spec hours=9-16";
-        draft.report.error("bad-rule", &how.at, "this is no date, and no range of dates", help);
-        return None;
-    };
-    Some((Test::Date(when), used))
-}
-
-/// Where something runs depends on no clock.
-pub(super) fn no_dates(draft: &mut Draft<'_>, at: &Range<usize>) {
-    let help = "let cron run `hearth standby` or `hearth takeover`";
-    draft.report.unsupported("date", at, "rules on date and time are not in Hearth", help);
-}
-
-/// `eq`, `ne` and the like.
-pub(super) fn comparison(text: &str) -> Option<Comparison> {
-    Some(match text.to_ascii_lowercase().as_str() {
-        "eq" => Comparison::Equal,
-        "ne" => Comparison::Other,
-        "lt" => Comparison::Less,
-        "lte" => Comparison::AtMost,
-        "gt" => Comparison::More,
-        "gte" => Comparison::AtLeast,
-        _ => return None,
-    })
 }
 
 /// `colocation ID SCORE: FOLLOWER LEADER`, or sets.
@@ -219,15 +154,27 @@ pub(super) fn colocation(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
         return draft.report.error("no-score", &at.at, "a score is missing", COLOCATION);
     };
     let Some(score) = score(&text.text, &text.at, &mut draft.report) else { return };
-    let is_option = |word: &&Name| word.text.starts_with("node-attribute=");
-    if let Some(option) = rest.iter().find(is_option) {
-        let help = "Pacemaker means nodes with the same value; write one location for each value";
-        draft.report.unsupported("node-attribute", &option.at, "`node-attribute` is not in Hearth", help);
-    }
-    let rest: Vec<Name> = rest.iter().filter(|word| !is_option(word)).cloned().collect();
+    let (options, rest) = split_options(rest, Context::Colocation);
+    options.iter().for_each(|option| _ = option.check(Context::Colocation, &mut draft.report));
     if let Some(parts) = parts(draft, id, &rest, COLOCATION, role) {
         draft.constraint(id, Constraint::Together(Together { id: id.clone(), score, parts }), None);
     }
+}
+
+/// Separates the options of a constraint from its resources and the options of their sets.
+fn split_options(words: &[Name], context: Context) -> (Vec<Setting<'_>>, Vec<Name>) {
+    let (mut options, mut members, mut is_in_set) = (Vec::new(), Vec::new(), false);
+    for word in words {
+        is_in_set |= word.text.starts_with(['(', '[']);
+        let knows =
+            |context: Context, it: &Setting<'_>| !matches!(context.lookup(it.name, it.value), Lookup::UnknownName);
+        match option(word).filter(|option| knows(context, option) && !(is_in_set && knows(Context::Set, option))) {
+            Some(option) => options.push(option),
+            None => members.push(word.clone()),
+        }
+        is_in_set &= !word.text.ends_with([')', ']']);
+    }
+    (options, members)
 }
 
 /// The word before a colon, and what is behind it.
@@ -262,16 +209,26 @@ pub(super) fn order(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
         let Some(found) = kind_of(draft, &text.text, &text) else { return };
         (kind, words) = (found, behind);
     }
-    let mut members = Vec::new();
-    for word in words {
-        match word.text.split_once('=') {
-            Some(("symmetrical", value)) => and_back = boolean(value).unwrap_or(true),
-            Some(("kind" | "score", value)) => {
-                let Some(found) = kind_of(draft, value, word) else { return };
-                kind = found;
-            }
-            _ => members.push(word.clone()),
+    let (options, mut members) = split_options(words, Context::Order);
+    for option in options {
+        if !option.is_obeyed(Context::Order, &mut draft.report) {
+            continue;
         }
+        if option.name.eq_ignore_ascii_case("symmetrical") {
+            and_back = boolean(option.value) != Some(false);
+        } else {
+            let Some(found) = kind_of(draft, option.value, at) else { return };
+            kind = found;
+        }
+    }
+    // After a pair, `require-all=false` means that one instance of the first resource is enough.
+    let is_relaxed =
+        |word: &mut Name| option(word).is_some_and(|it| (it.name, boolean(it.value)) == ("require-all", Some(false)));
+    if members.len() == 3 && !members[0].text.contains(['(', '[']) && members.pop_if(is_relaxed).is_some() {
+        if let (false, Some((_, action))) = (members[1].text.contains(':'), members[0].text.clone().split_once(':')) {
+            members[1].text += &format!(":{action}");
+        }
+        members[0].text = format!("[{}]", members[0].text);
     }
     if let Some(parts) = parts(draft, id, &members, ORDER, action) {
         draft.constraint(id, Constraint::Order(Order { id: id.clone(), kind, and_back, parts }), None);
@@ -279,7 +236,7 @@ pub(super) fn order(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
 }
 
 /// An action of an order.
-pub(super) fn action(text: &str) -> Option<Action> {
+fn action(text: &str) -> Option<Action> {
     Some(match text.to_ascii_lowercase().as_str() {
         "start" => Action::Start,
         "stop" => Action::Stop,
@@ -351,11 +308,9 @@ fn parts<Q: Copy + PartialEq>(
         let closing = text.chars().next_back().filter(|last| matches!(last, ')' | ']'));
         text = text.trim_end_matches([')', ']']);
         if let Some((name, value)) = text.split_once('=') {
-            let value = boolean(value).unwrap_or(true);
-            match name {
-                "sequential" => sequential = value,
-                "require-all" => all = value,
-                _ => draft.report.error("unknown-option", &word.at, format!("`{name}` means nothing here"), how),
+            if (Setting { name, value, at: word.at.clone() }).is_obeyed(Context::Set, &mut draft.report) {
+                let flag = if name.eq_ignore_ascii_case("sequential") { &mut sequential } else { &mut all };
+                *flag = boolean(value) != Some(false);
             }
             // It counts for the whole set, wherever it stands.
             if let Some(set) = sets.last_mut().filter(|_| !begins) {
@@ -382,7 +337,8 @@ fn parts<Q: Copy + PartialEq>(
         draft.report.error("brackets", &word.at, format!("this {bracket} has no end"), how);
         return None;
     }
-    if sets.iter().map(|set| set.members.len()).sum::<usize>() < 2 {
+    // A set may have a single member, which may be a tag.
+    if sets.iter().map(|set| set.members.len()).sum::<usize>() < if has_brackets { 1 } else { 2 } {
         draft.report.error("incomplete", &id.at, format!("`{}` needs two resources", id.text), how);
         return None;
     }

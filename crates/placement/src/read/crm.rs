@@ -57,12 +57,11 @@ pub(super) fn read(draft: &mut Draft<'_>, all: Vec<Vec<Name>>) {
                 changes.push(words);
             }
             "tag" => tag(draft, name, rest),
-            // Levels of fence devices: they place nothing.
-            "fencing_topology" => {}
-            kind @ ("bundle" | "user" | "role" | "acl_target" | "acl_group" | "alert") => {
+            // These place nothing; the configuration parser reads them.
+            "fencing_topology" | "alert" => {}
+            kind @ ("bundle" | "user" | "role" | "acl_target" | "acl_group") => {
                 let help = match kind {
                     "bundle" => "run the container by a resource of its own, or by a systemd unit",
-                    "alert" => "write into ha.cf: alert PATH RECIPIENT",
                     _ => "members of the group haclient may use hearth",
                 };
                 draft.report.unsupported("not-here", &name.at, format!("`{kind}` is not in Hearth"), help);
@@ -214,6 +213,10 @@ fn primitive(draft: &mut Draft<'_>, words: &[Name], templates: &BTreeMap<String,
         },
     };
     primitive.id = id.clone();
+    if (&*primitive.agent.provider, &*primitive.agent.name) == ("pacemaker", "remote") {
+        let help = "run hearthd on that host, and list it in ha.cf";
+        draft.report.unsupported(UNSUPPORTED_OPTION, &kind.at, "remote nodes are not supported", help);
+    }
     // The daemon discards the notes about a fence device, so they must not suppress the same note about a resource.
     let noted = (primitive.agent.class == "stonith").then(|| draft.report.noted.clone());
     for (section, words) in sections(&words[3..], "params") {
@@ -321,6 +324,11 @@ fn shell(draft: &mut Draft<'_>, id: &Name, words: &[Name], context: Context) -> 
             let is_meta = !matches!(context.lookup(option.name, option.value), Lookup::UnknownName);
             if section == "meta" || (is_meta && context == Context::Clone) {
                 option.meta(context, &mut meta, &mut draft.report);
+                if section != "meta" {
+                    let title =
+                        format!("`{}` takes effect here, but Pacemaker 2 ignores it as a parameter", option.name);
+                    draft.report.note("not-yet", &option.at, title, "write `meta` before it, or remove it");
+                }
             } else {
                 let title = format!("`{}` is not supported here: members do not inherit parameters", option.name);
                 let help = "write a meta attribute after `meta`, and a parameter on each primitive";

@@ -3,7 +3,7 @@
 use super::pattern::Pattern;
 use super::tags::{self, Tags};
 use crate::model::{Constraint, Meta, Model, Name, Parts, Primitive, Shell, Unit};
-use crate::report::{Report, nearest};
+use crate::report::{Report, UNSUPPORTED_OPTION, nearest};
 use crate::score::Score;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -226,6 +226,11 @@ impl<'a> Draft<'a> {
                         self.report.error("bad-pattern", &pattern.at, "this pattern cannot be read", help);
                     }
                 }
+            }
+            if tags::colocates_two_tags(&written.constraint, &self.tags) {
+                let title = "a colocation of two tags or templates is invalid, and Pacemaker ignores it";
+                let help = "to keep all their members together, write both as sets: ( A ) ( B )";
+                self.report.unsupported(UNSUPPORTED_OPTION, &written.constraint.id().at, title, help);
             }
             tags::expand(&mut written.constraint, &self.tags);
             let missing: Vec<Name> = written

@@ -17,14 +17,16 @@ const COMPILED_MAX: usize = 256 << 10;
 pub(super) struct Pattern {
     engine: PikeVM,
     cache: Cache,
+    is_negated: bool,
 }
 
 impl Pattern {
-    /// Compiles a pattern. Returns `None` if it is invalid or too large.
+    /// Compiles a pattern; a leading `!` negates it. Returns `None` if it is invalid or too large.
     pub(super) fn new(text: &str) -> Option<Pattern> {
         if text.len() > LENGTH_MAX {
             return None;
         }
+        let (is_negated, text) = text.strip_prefix('!').map_or((false, text), |rest| (true, rest));
         let engine = PikeVM::builder()
             .syntax(syntax::Config::new().utf8(false))
             .thompson(
@@ -35,12 +37,12 @@ impl Pattern {
             )
             .build(&translate(text)?)
             .ok()?;
-        Some(Pattern { cache: engine.create_cache(), engine })
+        Some(Pattern { cache: engine.create_cache(), engine, is_negated })
     }
 
     /// Returns true if the pattern matches any part of the text.
     pub(super) fn matches(&mut self, text: &str) -> bool {
-        self.engine.is_match(&mut self.cache, text)
+        self.engine.is_match(&mut self.cache, text) != self.is_negated
     }
 }
 

@@ -1,8 +1,8 @@
 //! Cluster properties, defaults and node attributes.
 
-use super::constraint::rule_before;
 use super::crm::options;
 use super::draft::Draft;
+use super::rule::rule;
 use super::values::Setting;
 use crate::date::Defaults;
 use crate::model::{Meta, Name, Node, Operation, Rule, Test};
@@ -21,7 +21,7 @@ pub(super) fn read(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
     let rest = if rest.first().is_some_and(|word| is_set(word) && !is_rule(word)) { &rest[1..] } else { rest };
     let kind = at.text.to_ascii_lowercase();
     if rest.len() > 1 && is_rule(&rest[0]) && kind != "property" {
-        let Some((rule, rest)) = rule_before(draft, &rest[1..], true) else { return };
+        let Some((rule, rest)) = rule(draft, rest, true) else { return };
         let options = options(draft, rest);
         // A rule on the date has its own diagnostic.
         if !rule.tests.iter().any(|test| matches!(test, Test::Date(_))) {
@@ -36,7 +36,7 @@ pub(super) fn read(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
 }
 
 /// Remembers a set of defaults by itself: it may depend on a rule, or stand behind one that does.
-pub(super) fn defaults(draft: &mut Draft<'_>, kind: &str, rule: Option<Rule>, options: &[Setting<'_>]) {
+fn defaults(draft: &mut Draft<'_>, kind: &str, rule: Option<Rule>, options: &[Setting<'_>]) {
     let (mut meta, mut operation) = (Meta::default(), Operation::default());
     // What is wrong with those without a rule has been said.
     let mut unheard = Report::default();
@@ -52,7 +52,7 @@ pub(super) fn defaults(draft: &mut Draft<'_>, kind: &str, rule: Option<Rule>, op
 }
 
 /// One option of `property`, `rsc_defaults` or `op_defaults`.
-pub(super) fn apply(draft: &mut Draft<'_>, kind: &str, option: &Setting<'_>) {
+fn apply(draft: &mut Draft<'_>, kind: &str, option: &Setting<'_>) {
     match kind {
         "rsc_defaults" => option.meta(Context::Clone, &mut draft.model.defaults, &mut draft.report),
         "op_defaults" => option.operation(Context::OperationDefaults, &mut draft.model.operations, &mut draft.report),

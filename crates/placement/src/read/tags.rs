@@ -1,6 +1,6 @@
 //! Tags: one name for several resources, wherever constraints name some.
 
-use crate::model::{Constraint, Name, Parts, Set};
+use crate::model::{Constraint, Name, Parts, Set, Together};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -16,6 +16,12 @@ pub(super) fn expand(constraint: &mut Constraint, tags: &Tags) {
         Constraint::Together(together) => parts(&mut together.parts, tags),
         Constraint::Order(order) => parts(&mut order.parts, tags),
     }
+}
+
+/// Returns true for the short form of a colocation with a tag on both sides.
+pub(super) fn colocates_two_tags(constraint: &Constraint, tags: &Tags) -> bool {
+    let Constraint::Together(Together { parts: Parts::Pair((a, _), (b, _)), .. }) = constraint else { return false };
+    tags.contains_key(&a.text) && tags.contains_key(&b.text)
 }
 
 /// The resources that a name means, at its place.
@@ -43,5 +49,9 @@ fn parts<Q: Copy>(parts: &mut Parts<Q>, tags: &Tags) {
             *parts = Parts::Sets([set(a), set(b)].into());
         }
         Parts::Pair(..) => {}
+    }
+    // A tag may have no members.
+    if let Parts::Sets(sets) = parts {
+        sets.retain(|set| !set.members.is_empty());
     }
 }

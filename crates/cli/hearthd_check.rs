@@ -1,0 +1,73 @@
+//! Whether hearthd would run a file of crm syntax. The answer comes from the parser behind `hearth check`.
+
+use hearth_config::{Complaint, Environment, FileKind, InterfaceFacts, Level, Sources, is_built_in, parse};
+use hearth_types::AgentClass;
+use std::net::IpAddr;
+
+/// A node on which every agent and program that the file names is installed.
+struct CompleteNode<'a> {
+    name: &'a str,
+}
+
+impl Environment for CompleteNode<'_> {
+    fn host_name(&self) -> String {
+        self.name.to_owned()
+    }
+
+    fn interface(&self, _name: &str) -> Option<InterfaceFacts> {
+        Some(InterfaceFacts { addresses: Vec::new(), has_broadcast: true, is_up: true })
+    }
+
+    fn interfaces(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn resolve(&self, host: &str) -> Result<Vec<IpAddr>, String> {
+        Ok(host.parse().into_iter().collect())
+    }
+
+    fn script(&self, name: &str) -> Option<(AgentClass, String)> {
+        (!is_built_in(name)).then(|| (AgentClass::Heartbeat, name.to_owned()))
+    }
+
+    fn scripts(&self) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn is_character_device(&self, _path: &str) -> bool {
+        true
+    }
+
+    fn fence_program(&self, kind: &str) -> Option<String> {
+        Some(kind.to_owned())
+    }
+
+    fn not_a_program(&self, _path: &str) -> Option<String> {
+        None
+    }
+
+    fn text(&self, _path: &str) -> Result<String, String> {
+        Ok(String::new())
+    }
+
+    fn is_local_address(&self, _address: IpAddr) -> bool {
+        false
+    }
+}
+
+/// Returns the errors that `hearth check` finds in this resources.crm on a cluster of these nodes, and its warnings about what
+/// hearthd does differently from Pacemaker. An error in the list of nodes has no span.
+pub(crate) fn objections(text: &str, nodes: &[String]) -> Vec<Complaint> {
+    let node_line = format!("node {}\n", nodes.join(" "));
+    let ha_cf = Some(format!("{node_line}bcast eth0\n"));
+    let sources = Sources { ha_cf, crm: Some(text.to_owned()), ..Sources::default() };
+    let node = CompleteNode { name: nodes.first().map_or("", String::as_str) };
+    let objection = |it: Complaint| match (it.file, it.level) {
+        (FileKind::Crm, level) if level == Level::Error || it.blocks_changes() || it.code == "not-yet" => Some(it),
+        (FileKind::HaCf, Level::Error) if it.span.as_ref()?.end < node_line.len() => {
+            Some(Complaint { span: None, ..it })
+        }
+        _ => None,
+    };
+    parse(&sources, &node).complaints.into_iter().filter_map(objection).collect()
+}
