@@ -229,9 +229,11 @@ impl Executor {
         it.holds() && self.has_to_stop(it, self.intent(it, survey))
     }
 
-    /// Returns true if a resource is running and will stay so. A pending reload may still end in a restart.
+    /// Returns true if a resource is running and will stay so. A pending reload may still end in a restart, and after
+    /// maintenance nothing is known until the first monitor.
     fn is_up(&self, it: &Local, survey: &Survey) -> bool {
-        let awaits_reload = it.changed() && self.applies_changes() && self.intent(it, survey) == Intent::Run;
-        it.state == State::Running && !it.doing(OpAction::Stop) && !awaits_reload && !self.is_going_down(it, survey)
+        let is_in_doubt = it.unwatched || (it.changed() && self.applies_changes());
+        let is_in_doubt = is_in_doubt && self.intent(it, survey) == Intent::Run;
+        it.state == State::Running && !it.doing(OpAction::Stop) && !is_in_doubt && !self.is_going_down(it, survey)
     }
 }

@@ -127,6 +127,7 @@ impl Executor {
             let is_left_alone = self.is_left_alone(id) || has_failed;
             // What may still arrive is not said to be stopped.
             let is_awaited = matches!(self.half(id), Some(Half::Awaits(_) | Half::Takes(_)));
+            let stays_down = self.stays_down(record, id, survey);
             let Some(it) = self.resources.get_mut(id) else { continue };
             let newest = self.outbox.newest(id);
             let flag = record.flag(id, &self.local);
@@ -134,8 +135,9 @@ impl Executor {
                 State::Stopped
                     if it.op.is_none()
                         && !is_awaited
-                        && survey.intent(id) == Intent::Stop
-                        && given_up(record, it, id, self.stop_everything, &self.local) =>
+                        && (stays_down
+                            || (survey.intent(id) == Intent::Stop
+                                && given_up(record, it, id, self.stop_everything, &self.local))) =>
                 {
                     let pending = newest.is_some_and(|report| {
                         clears(&report.what, &it.spec) && flag.is_none_or(|flag| flag <= report.upto)
@@ -144,6 +146,9 @@ impl Executor {
                         continue;
                     }
                     it.spent = it.spent.max(applied);
+                    if stays_down {
+                        self.index.revisit_soon(&it.group);
+                    }
                     match it.started_at {
                         Some(_) => ReportKind::Stopped,
                         None => ReportKind::NotRunning,
@@ -177,6 +182,20 @@ impl Executor {
                 self.index.touch(&it.group);
             }
         }
+    }
+
+    /// Returns true if the record shows a resource as started that is stopped and will not start soon. The only report that
+    /// corrects this also gives the assignment back, which the planner then renews.
+    fn stays_down(&self, record: &hearth_cib::Record, id: &ResourceId, survey: &Survey) -> bool {
+        let Some(it) = self.resources.get(id).filter(|it| it.state == State::Stopped) else { return false };
+        let is_held_back = match survey.intent(id) {
+            Intent::Rest => self.is_unmanaged(it, true) && record.maintenance_of(&it.group).is_none(),
+            Intent::Run => it.is_stalled && self.blocker(it, Action::Start, survey).is_some(),
+            Intent::Leave | Intent::Stop => false,
+        };
+        is_held_back
+            && self.outbox.newest(id).is_none()
+            && record.states.get(&(id.clone(), self.local.clone())) == Some(&ResourceState::Started)
     }
 
     fn tell_probed(&mut self, out: &mut Vec<ExecutorOutput>) {

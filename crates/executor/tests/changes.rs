@@ -100,6 +100,11 @@ fn what_an_operator_stops_stays_stopped_until_management_resumes() {
         world.admit();
         world.rights(world::ALL);
         assert_eq!(world.actions(LONG), NONE, "{text}, after a restart of the daemon");
+        let state = world.record.states.get(&("one".into(), world::ME.into()));
+        assert_ne!(state, Some(&hearth_cib::ResourceState::Started), "{text}");
+        // As the planner does for a member whose stop was reported.
+        world.assign("one");
+        assert_eq!(world.actions(LONG), NONE, "{text}, under a new assignment");
         world.graph("");
         assert_eq!(world.actions(A_WHILE), ["start one"], "{text}");
     }
@@ -127,6 +132,18 @@ fn an_unmanaged_dependent_keeps_its_predecessor_up() {
     assert_eq!(world.waits("one").as_deref(), Some("it cannot stop while two is active"));
     world.graph(ORDER);
     assert_eq!(world.actions(A_WHILE), ["stop two", "stop one", "start one", "start two"]);
+}
+
+/// Harm: an instance that died during maintenance is promoted before its own monitor has answered.
+#[test]
+fn nothing_starts_on_a_predecessor_that_was_not_monitored_since_maintenance() {
+    let mut world = World::running(&["disk@a", "disk:promoted"]);
+    world.graph("clone disks disk meta promotable=true maintenance=true");
+    world.runs.clear();
+    world.graph("clone disks disk meta promotable=true");
+    world.finish("monitor disk:promoted", None);
+    assert_eq!(world.under_way(), ["monitor disk@a"]);
+    assert_eq!(world.actions(A_WHILE), ["start disk@a", "start disk:promoted"]);
 }
 
 #[test]

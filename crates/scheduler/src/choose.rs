@@ -263,6 +263,10 @@ impl<'a> Planner<'a> {
             return (reason, Some(format!("it {why}")));
         };
         if !self.view.leaving.contains(node) {
+            // The node starts only the members that are managed.
+            if self.record.maintenance_of(&group.id).is_none() {
+                self.cover_members(group, node);
+            }
             return (self.reason_of(group), Some(format!("it {why}")));
         }
         self.give_to_nobody(group, node, why)

@@ -52,9 +52,9 @@ impl Resources {
             "started"
         } else if states.contains(&"failed") {
             "failed"
-        } else if assigned {
+        } else if assigned && !states.contains(&"stopped") {
             "starting"
-        } else if states.iter().all(|state| *state == "stopped") {
+        } else if assigned || states.iter().all(|state| *state == "stopped") {
             "stopped"
         } else {
             "stopping"
@@ -77,11 +77,12 @@ impl Resources {
         // Its start failed there and was cleaned up: nobody starts it again before that is cleared (R-TAKE-8).
         let failures = record.failure_count(&spec.id, &node, OpAction::Start);
         let given_up = failures > 0 && record.flag(&spec.id, &node).is_none();
+        let will_start = wanted.is_some() && cluster.config.graph.management(spec) == hearth_graph::Management::Managed;
         if node == cluster.local && !cluster.ledger.has_no_epoch() {
             let state = match self.executor.state_for_people(&spec.id) {
                 LocalState::Unknown => "unknown",
                 LocalState::Stopped if wanted.is_some() && given_up => "failed",
-                LocalState::Stopped if wanted.is_some() => "starting",
+                LocalState::Stopped if will_start => "starting",
                 LocalState::Stopped => "stopped",
                 LocalState::Starting => "starting",
                 LocalState::Started => "started",
@@ -100,7 +101,7 @@ impl Resources {
             Some(ResourceState::Blocked) => "blocked",
             Some(ResourceState::Unknown) => "unknown",
             Some(ResourceState::Stopped) | None if wanted.is_some() && given_up => "failed",
-            Some(ResourceState::Stopped) | None if wanted.is_some() => "starting",
+            Some(ResourceState::Stopped) | None if will_start => "starting",
             Some(ResourceState::Stopped) | None => "stopped",
         };
         (state, Some(node))
