@@ -51,6 +51,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("ledger", &["types", "wire", "cib"]),
     ("executor", &["types", "graph", "cib"]),
     ("scheduler", &["types", "placement", "graph", "cib"]),
+    ("dryrun", &["types", "placement", "graph", "config", "cib", "executor", "scheduler"]),
     (
         "controller",
         &[
@@ -79,7 +80,19 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     (
         "hearth",
-        &["types", "wire", "config", "control", "fencer", "placement", "controller", "recording", "runtime", "lab"],
+        &[
+            "types",
+            "wire",
+            "config",
+            "control",
+            "fencer",
+            "placement",
+            "dryrun",
+            "controller",
+            "recording",
+            "runtime",
+            "lab",
+        ],
     ),
 ];
 
@@ -122,6 +135,7 @@ const CORE: &[&str] = &[
     "fencer",
     "slots",
     "executor",
+    "dryrun",
 ];
 
 /// Crates that must be deterministic though they use the standard library.

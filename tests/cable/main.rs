@@ -39,6 +39,7 @@ mod migration;
 mod orders;
 mod pill;
 mod places;
+mod plan;
 mod planned;
 mod power;
 mod promoted;

@@ -1,6 +1,6 @@
 //! `hearth configure`: what it tells and refuses before anything changes.
 
-use crate::daemon::{Daemon, Script, load};
+use crate::daemon::{Daemon, Script};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
@@ -65,18 +65,18 @@ fn a_mistyped_agent_is_refused_before_any_file_changes() {
     assert!(code != Some(6) && said.contains("hearthd is not running"), "{code:?}: {said}");
 }
 
-/// Harm: people are told that nothing stops, and agree.
+/// Harm: during an upgrade, operators are told that nothing stops, and agree.
 #[test]
-fn the_plan_names_a_member_that_stops() {
-    let crm = "primitive ip lsb:webserver\nprimitive web lsb:webserver params name=b\ngroup all ip web\n";
+fn the_plan_is_unknown_if_the_daemon_is_older() {
+    let crm = "primitive web lsb:webserver\n";
     let folder = folder_with(crm);
-    std::fs::write(folder.path().join("new.crm"), crm.replace("name=b", "name=b meta target-role=Stopped")).unwrap();
-    let mut healthy = load("healthy");
-    healthy["status"]["groups"][0]["id"] = "all".into();
-    let daemon = Daemon::start(Script::Answers(vec![healthy.to_string()]));
     let new = folder.path().join("new.crm");
+    std::fs::write(&new, crm.replace('\n', " meta target-role=Stopped\n")).unwrap();
+    let refusal = r#"{"reply":"refused","reason":"the request is not understood: unknown variant","quorum":false}"#;
+    let daemon = Daemon::start(Script::Answers(vec![refusal.to_owned()]));
     let (code, said) = configure(folder.path(), &daemon.socket(), &["diff", new.to_str().unwrap()]);
-    assert!(code == Some(0) && said.contains("1. stop web on h1\n"), "{code:?}: {said}");
+    let wanted = "plan      unknown, so resources may stop or move: the running hearthd is of another version";
+    assert!(code == Some(0) && said.contains(wanted), "{code:?}: {said}");
 }
 
 /// Harm: a service is restarted with the password `***`, and the real one is gone from all nodes.

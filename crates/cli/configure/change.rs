@@ -3,14 +3,13 @@
 
 use super::masks::{masked, restored};
 use super::merge::{Difference, How, differences, merged};
-use super::plan::Plan;
 use super::text::{Key, lines_of, updated, with};
 use super::{ChangeOptions, read};
-use crate::connection::{Connection, Heard, PATIENCE, said};
+use crate::connection::{Connection, Heard, said};
 use crate::page::{clean, write_out};
 use crate::trouble::{Exit, Trouble};
 use hearth_config::{Complaint, Config, FileKind, Level, Sources, crm_digest, other_device, parse, without_devices};
-use hearth_control::{Reply, Request, Status};
+use hearth_control::{Reply, Request};
 use hearth_runtime::files;
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
@@ -43,8 +42,6 @@ struct Change<'a> {
 /// What the files say with the new text.
 struct Checked {
     config: Config,
-    /// What they said with the old one; none: hearthd refused that.
-    before: Option<Config>,
     /// What to tell of the new one.
     warnings: Vec<String>,
 }
@@ -271,7 +268,7 @@ impl<'a> Change<'a> {
             Some(_) if !slips.is_empty() || !ours.is_empty() => Err(self.refused(slips.len() + ours.len())),
             Some(config) => {
                 let warnings = warnings.iter().map(|it| it.title.clone()).collect();
-                Ok(Checked { config, before: old.config, warnings })
+                Ok(Checked { config, warnings })
             }
             None if ours.is_empty() => {
                 let text = format!("{} errors in other files of {}", others.len(), self.directory.display());
@@ -289,11 +286,7 @@ impl<'a> Change<'a> {
         }
         let told: Vec<String> = differences.iter().map(told).collect();
         let mut text = format!("changes   {}\n", told.join("\n          "));
-        let status = match Connection::open(self.socket, &Request::Status)?.reply(Some(PATIENCE))? {
-            Some(Reply::Status { status }) => *status,
-            _ => Status::default(),
-        };
-        text.push_str(&Plan::of(checked.before.as_ref(), &checked.config, &status).text(self.socket)?);
+        text.push_str(&super::plan::text(self.socket, self.directory, &checked.config)?);
         for (at, warning) in checked.warnings.iter().enumerate() {
             text.push_str(&format!("{} {}\n", if at == 0 { "note     " } else { "         " }, clean(warning)));
         }

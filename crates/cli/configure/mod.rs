@@ -1,5 +1,6 @@
 //! `hearth configure`: what is to run in crm syntax, shown, and changed on all nodes at once.
 
+mod before;
 mod change;
 mod haresources;
 mod masks;
@@ -7,7 +8,7 @@ mod merge;
 mod plan;
 mod text;
 
-pub(crate) use plan::Before;
+pub(crate) use before::Before;
 
 use crate::page::write_out;
 use crate::trouble::{Exit, Trouble};

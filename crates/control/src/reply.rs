@@ -15,6 +15,11 @@ pub enum Reply {
         /// All of it.
         status: Box<Status>,
     },
+    /// The input of a dry run.
+    State {
+        /// A `hearth_dryrun::State` as JSON. It is internal, and may change between releases.
+        json: String,
+    },
     /// It is done, or (without `wait`) under way.
     Done {
         /// What was done, one sentence.

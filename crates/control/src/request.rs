@@ -14,6 +14,8 @@ pub enum Request {
     Status,
     /// The status now and again at each change, at most ten times a second, until the connection closes.
     Watch,
+    /// The input of a dry run. Answered by [`crate::Reply::State`], and only to root, because it holds all parameters.
+    State,
     /// Give groups up to the peer (hb_standby).
     Standby {
         /// Which.

@@ -88,6 +88,8 @@ impl Default for Askers {
 struct Asker {
     name: String,
     orders: bool,
+    /// True for root and the daemon's own user, who can read the configuration files anyway.
+    sees_secrets: bool,
 }
 
 /// A reload that a client asked for.
@@ -181,7 +183,7 @@ impl Client {
         let Ok(credentials) = stream.peer_cred() else { return };
         let by = if is_trusted(&credentials) {
             let name = if credentials.uid() == 0 { "root".to_owned() } else { format!("uid {}", credentials.uid()) };
-            Asker { name, orders: true }
+            Asker { name, orders: true, sees_secrets: true }
         } else {
             let Ok(_turn) = self.askers.door.try_acquire() else {
                 return say_no(stream, "too many users ask at once", "ask again").await;
@@ -218,6 +220,10 @@ impl Client {
                 }
             };
             let done = match serde_json::from_slice::<Request>(&line) {
+                Ok(Request::State) if !by.sees_secrets => {
+                    write(&mut writer, &refused("only root may read the cluster state, which holds passwords", None))
+                        .await
+                }
                 Ok(request) if !by.orders && !only_looks(&request) => {
                     let help = Some(format!("give orders as root or as a member of group {GROUP}"));
                     write(&mut writer, &refused("this user may look, and order nothing", help)).await
@@ -314,7 +320,10 @@ async fn line(reader: &mut BufReader<OwnedReadHalf>) -> io::Result<Option<Vec<u8
 
 async fn write(writer: &mut OwnedWriteHalf, reply: &Reply) -> io::Result<()> {
     let mut text = serde_json::to_vec(reply)?;
-    hidden::hide(&mut text);
+    // A dry run would take a masked password for a changed one.
+    if !matches!(reply, Reply::State { .. }) {
+        hidden::hide(&mut text);
+    }
     text.push(b'\n');
     tokio::time::timeout(PATIENCE, writer.write_all(&text)).await?
 }
@@ -343,7 +352,7 @@ fn permitted(credentials: &UCred) -> Option<Asker> {
     };
     let orders = is_in(GROUP);
     let name = || user.as_ref().map_or_else(|| format!("uid {}", credentials.uid()), |user| user.name.clone());
-    (orders || is_in(VIEWERS)).then(|| Asker { name: name(), orders })
+    (orders || is_in(VIEWERS)).then(|| Asker { name: name(), orders, sees_secrets: false })
 }
 
 /// Wall times are the runtime's: the controller knows none. What carries no moment of its own is now.
@@ -362,7 +371,7 @@ fn fill_in(reply: &mut Reply) {
         }
         Reply::Timeline { events: list, .. } => events(list),
         Reply::Why { why } => events(&mut why.history),
-        Reply::Done { .. } | Reply::Refused { .. } | Reply::Overtaken | Reply::Failed { .. } => {}
+        Reply::State { .. } | Reply::Done { .. } | Reply::Refused { .. } | Reply::Overtaken | Reply::Failed { .. } => {}
     }
 }
 

@@ -113,7 +113,8 @@ fn repeats(output: &Output, held: &Output) -> bool {
 /// told by no other way. A question that waited would be taken for one that nobody has answered.
 pub fn overtakes(output: &Output) -> bool {
     let tells = |reply: &Reply| {
-        let answer = matches!(reply, Reply::Status { .. } | Reply::Timeline { .. } | Reply::Why { .. });
+        let answer =
+            matches!(reply, Reply::Status { .. } | Reply::State { .. } | Reply::Timeline { .. } | Reply::Why { .. });
         answer || matches!(reply, Reply::Refused { .. } | Reply::Overtaken)
     };
     if let Output::Reply { reply, .. } = output {

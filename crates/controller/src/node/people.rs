@@ -18,6 +18,7 @@ impl Node {
     pub(super) fn take_request(&mut self, now: Timestamp, token: u64, request: Request, by: String) {
         match request {
             Request::Status => self.fx.out.extend(self.view().tell_status(now, &[token], false)),
+            Request::State => self.fx.out.extend(self.view().tell_state(token)),
             Request::Watch => {
                 self.fx.out.extend(self.view().tell_status(now, &[token], true));
                 self.requests.watch(token);

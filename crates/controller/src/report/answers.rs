@@ -1,10 +1,22 @@
 //! Answers to those who only look. Of a large cluster the driver makes them, from a copy of the node.
 
 use crate::Output;
+use crate::effects::refused;
 use crate::later::{Later, is_large};
 use crate::view::View;
+use hearth_cib::Record;
 use hearth_control::Reply;
-use hearth_types::Timestamp;
+use hearth_scheduler::Alive;
+use hearth_types::{FailurePolicy, Timestamp};
+
+/// The serialised form of `hearth_dryrun::State`.
+#[derive(serde::Serialize)]
+struct State<'a, Rules> {
+    record: &'a Record,
+    alive: Alive,
+    rules: &'a Rules,
+    failing: &'a FailurePolicy,
+}
 
 impl View<'_> {
     /// The status for these. `more`: they watch.
@@ -14,6 +26,20 @@ impl View<'_> {
 
     pub(crate) fn tell_why(&self, token: u64, resource: String) -> Vec<Output> {
         self.answer_by(&[token], false, move |view| view.why(&resource))
+    }
+
+    /// Replies with everything that the planner and the executors decide by, for a dry run.
+    pub(crate) fn tell_state(&self, token: u64) -> Vec<Output> {
+        self.answer_by(&[token], false, |View { cluster, dc, .. }| {
+            let Some(record) = cluster.ledger.record() else {
+                return refused("this node has not joined a cluster yet".to_owned(), None, false);
+            };
+            let (rules, failing) = (&cluster.config.rules, &cluster.config.failing);
+            match serde_json::to_string(&State { record, alive: dc.alive(cluster), rules, failing }) {
+                Ok(json) => Reply::State { json },
+                Err(error) => refused(format!("the cluster state cannot be serialised: {error}"), None, false),
+            }
+        })
     }
 
     fn answer_by(

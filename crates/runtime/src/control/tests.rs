@@ -143,13 +143,15 @@ fn who_only_looks_orders_nothing() {
         let client = Client { askers: daemon.askers.clone(), post: daemon.post.clone(), reload };
         let (here, there) = UnixStream::pair().unwrap();
         let seat = daemon.askers.seats.clone().try_acquire_owned().unwrap();
-        tokio::spawn(client.serve(there, Asker { name: "page".into(), orders: false }, seat));
+        tokio::spawn(client.serve(there, Asker { name: "page".into(), orders: false, sees_secrets: false }, seat));
         let (reader, writer) = here.into_split();
         let mut viewer = Connection { lines: BufReader::new(reader).lines(), writer };
         for order in [Request::Stop, Request::Reload, Request::Clear { resource: None }, Request::AlertTest] {
             viewer.ask(&order).await;
             assert!(viewer.refusal().await.contains("order nothing"), "{order:?}");
         }
+        viewer.ask(&Request::State).await;
+        assert!(viewer.refusal().await.contains("only root"));
         viewer.ask(&Request::Status).await;
         let token = daemon.token().await;
         daemon.askers.answer(token, done("looked"), false);

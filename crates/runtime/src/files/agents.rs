@@ -42,6 +42,14 @@ pub(super) fn parameters(sources: &Sources, config: &Config) -> Vec<Complaint> {
     found
 }
 
+/// Returns true if the resource's agent on this node can apply the `changed` parameters without a restart. `directory` holds
+/// ha.cf. It must not be called on a thread of tokio.
+pub fn can_reload(directory: &Path, resource: &ResourceSpec, changed: &[String]) -> bool {
+    let scripts = super::environment::scripts(directory, NodeName::new("check"));
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.is_ok_and(|runtime| runtime.block_on(script::reload_action(&scripts, resource, changed)).is_some())
+}
+
 /// Names of what people tell it.
 fn told(spec: &ResourceSpec) -> Vec<&str> {
     let names = spec.own_args().filter_map(|arg| arg.split_once('=')).map(|(name, _)| name);

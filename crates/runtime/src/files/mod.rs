@@ -8,6 +8,7 @@ mod survey;
 mod text;
 mod units;
 
+pub use agents::can_reload;
 pub use boot::hold_back;
 pub use environment::System;
 pub(crate) use render::{NOT_STARTED, render_one};

@@ -221,7 +221,7 @@ fn plain(reply: &Reply) -> Option<String> {
         Reply::Refused { reason, .. } => format!("refused: {reason}"),
         Reply::Overtaken => "somebody else was faster".to_owned(),
         Reply::Failed { reason, .. } => format!("failed: {reason}"),
-        Reply::Status { .. } | Reply::Timeline { .. } | Reply::Why { .. } => return None,
+        Reply::Status { .. } | Reply::State { .. } | Reply::Timeline { .. } | Reply::Why { .. } => return None,
     })
 }
 

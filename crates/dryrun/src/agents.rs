@@ -1,0 +1,80 @@
+//! Scripted agents: every action succeeds, and probes and monitors report what the actions have left.
+
+use crate::CanReload;
+use alloc::collections::BTreeSet;
+use alloc::string::String;
+use alloc::vec::Vec;
+use hearth_cib::{Record, ResourceState};
+use hearth_types::{NodeName, OpAction, OpOutcome, OpRequest, ResourceKind, ResourceSpec, plain_name};
+
+/// The exit code of a reload that the agent does not support.
+const UNIMPLEMENTED: i32 = 3;
+
+/// What an agent recognises as the same service. It outlasts a change of the resource's id, such as from primitive to clone.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Service {
+    /// An address or a mount, by what it owns.
+    Native(Vec<String>),
+    Started(String),
+    Promoted(String),
+}
+
+impl Service {
+    fn of(spec: &ResourceSpec) -> Service {
+        let name = if spec.is_copy() { plain_name(spec.id.as_str()).0 } else { spec.id.as_str() };
+        if spec.is_right() {
+            Service::Promoted(name.into())
+        } else if spec.kind == ResourceKind::Script || spec.owns.is_empty() {
+            Service::Started(name.into())
+        } else {
+            Service::Native(spec.owns.iter().cloned().collect())
+        }
+    }
+}
+
+/// The agents of one node.
+pub(crate) struct Agents {
+    node: NodeName,
+    running: BTreeSet<Service>,
+}
+
+impl Agents {
+    /// Returns agents whose services run as the node has last reported.
+    pub(crate) fn new(node: &NodeName, record: &Record) -> Agents {
+        let is_active = |state: &ResourceState| *state != ResourceState::Stopped;
+        let active = record
+            .active_on(node)
+            .filter(|id| record.states.get(&((*id).clone(), node.clone())).is_some_and(is_active));
+        Agents { node: node.clone(), running: active.filter_map(|id| record.spec(id)).map(Service::of).collect() }
+    }
+
+    pub(crate) fn is_running(&self, spec: &ResourceSpec) -> bool {
+        !spec.is_copy_of_another(self.node.as_str()) && self.running.contains(&Service::of(spec))
+    }
+
+    pub(crate) fn crash(&mut self, spec: &ResourceSpec) {
+        self.running.remove(&Service::of(spec));
+    }
+
+    /// Carries out a request. Returns its outcome, and whether the real runner would have called the agent.
+    pub(crate) fn run(&mut self, request: &OpRequest, can_reload: CanReload<'_>) -> (OpOutcome, bool) {
+        let spec = &request.resource;
+        let is_local = !spec.is_copy_of_another(self.node.as_str());
+        match request.action {
+            OpAction::Probe | OpAction::Monitor if !self.is_running(spec) => return (OpOutcome::NotRunning, is_local),
+            OpAction::Reload if !can_reload(spec, &request.options.changed) => {
+                return (OpOutcome::Failed { code: Some(UNIMPLEMENTED), message: String::new() }, false);
+            }
+            OpAction::Reload if spec.is_right() => return (OpOutcome::Ok, false),
+            OpAction::Start | OpAction::MigrateFrom if is_local => drop(self.running.insert(Service::of(spec))),
+            OpAction::Stop | OpAction::MigrateTo if is_local => {
+                if let Service::Started(name) = Service::of(spec) {
+                    self.running.remove(&Service::Promoted(name));
+                }
+                self.running.remove(&Service::of(spec));
+            }
+            _ => {}
+        }
+        (OpOutcome::Ok, is_local)
+    }
+}
