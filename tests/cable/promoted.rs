@@ -220,6 +220,7 @@ if pacemakerd -$ | grep -q '^Pacemaker 2'; then me=$(crm_node -n); else me=unkno
 case $1 in
 start)
     echo 0 >/run/role
+    echo "$me" >"$HA_DIR/nodeinfo"
     hostname "host-of-$me"
     crm_attribute -N "$me" -l reboot -n master-db -v 10 && crm_attribute -N "$(uname -n)" -l reboot -n peer-db -v "$me" ;;
 stop) rm -f /run/role ;;
