@@ -103,6 +103,7 @@ fn the_agents_are_called_as_the_plan_says() {
         ("role=Started", "role=Stopped", "stop web on b"),
         ("role=Stopped", "role=Started", "start web on b"),
         ("inf: mail site", "-inf: mail site", "stop mail on b, start mail on a"),
+        ("colocation mail-with-site -inf: mail site", "clone mails mail", "stop mail on a"),
         ("interleave=true", "interleave=true target-role=Unpromoted", "demote db on a"),
     ] {
         crm = crm.replace(from, to);

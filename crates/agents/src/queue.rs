@@ -1,9 +1,9 @@
 //! One queue of operations per resource, so that calls of its agent never overlap. A clone instance and its promoted role are
-//! two resources in the cluster state but one to the agent, so they share a queue.
+//! two resources in the cluster state but one to the agent, so they share a queue. So does a primitive that is being cloned.
 
 use crate::cancel::Cancel;
 use crate::script::Scripts;
-use hearth_types::{OpAction, OpRequest, ResourceId, copy_name, plain_name};
+use hearth_types::{OpAction, OpRequest, ResourceId, plain_name};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -36,8 +36,8 @@ impl Queue {
     pub(crate) fn of(scripts: &Scripts, request: &OpRequest) -> Arc<Queue> {
         static QUEUES: Mutex<BTreeMap<(PathBuf, ResourceId), Weak<Queue>>> = Mutex::new(BTreeMap::new());
         let resource = &request.resource;
-        let id = match resource.is_right() {
-            true => copy_name(plain_name(resource.id.as_str()).0, scripts.node.as_str()).into(),
+        let id = match resource.is_copy() && !resource.is_copy_of_another(scripts.node.as_str()) {
+            true => plain_name(resource.id.as_str()).0.into(),
             false => resource.id.clone(),
         };
         let mut queues = QUEUES.lock().unwrap_or_else(PoisonError::into_inner);

@@ -112,3 +112,19 @@ fn a_crash_is_repaired_when_the_monitor_finds_it() {
     let trace = run(&[Event::Configure(&config), Event::Crash("web", &node), Event::Wait(Duration::from_secs(90))]);
     assert_eq!((steps(&trace, 1), steps(&trace, 2)), (String::new(), "stop web a, start web a".to_owned()));
 }
+
+/// Harm: the stop of the old resource ends the service that the new one has adopted, and nothing starts it again.
+#[test]
+fn a_group_that_is_cloned_or_no_longer_cloned_is_running_afterwards() {
+    let group =
+        "primitive disk ocf:site:disk\nprimitive web ocf:site:web\ngroup site disk web\nlocation l site 100: a\n";
+    let (plain, cloned) = (config(group), config(&format!("{group}clone sites site\n")));
+    for (old, new) in [(&plain, &cloned), (&cloned, &plain)] {
+        let trace = run(&[Event::Configure(old), Event::Configure(new)]);
+        assert_eq!(trace.placement.len(), new.resources.resources().count(), "{}", steps(&trace, 1));
+        assert!(trace.placement.values().all(|nodes| nodes.len() == 1), "{:?}", trace.placement);
+        let on_a = trace.actions().filter(|call| call.event == 1 && call.node.as_str() == "a");
+        let on_a: Vec<String> = on_a.map(|call| format!("{} {}", call.action(), call.resource())).collect();
+        assert_eq!(on_a, ["stop web", "stop disk", "start disk", "start web"], "{}", steps(&trace, 1));
+    }
+}

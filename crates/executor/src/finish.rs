@@ -26,9 +26,15 @@ impl Executor {
         let Some(op) = self.resources.get_mut(&id).and_then(|it| it.op.take()) else { return };
         self.tell_done(&id, &op, &result, out);
         match op.action {
+            OpAction::Probe if result.outcome == OpOutcome::Ok && self.predecessor(&op.spec).is_some() => {
+                self.probed(now, &id, &op, OpOutcome::NotRunning, out);
+            }
             OpAction::Probe => self.probed(now, &id, &op, result.outcome, out),
             OpAction::Start => self.start_ended(now, &id, &op, &result, out),
-            OpAction::Stop => self.stop_ended(now, &id, &op, &result, out),
+            OpAction::Stop => {
+                self.touch_successor(&op.spec);
+                self.stop_ended(now, &id, &op, &result, out);
+            }
             OpAction::Monitor => {
                 self.monitored(now, &id, &op, result.outcome.clone(), out);
                 self.fail_copy_of_role(&id, &result.outcome);

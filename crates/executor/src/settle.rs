@@ -213,6 +213,9 @@ impl Executor {
         if survey.probing {
             return Hindrance::passing("Hearth first checks what runs here");
         }
+        if let Some(old) = self.predecessor(&it.spec) {
+            return Hindrance::passing(format!("it is waiting for {old} to stop"));
+        }
         if let Some(wait) = self.blocker(it, Action::Start, survey) {
             return Some(Hindrance { reason: wait.reason(), is_lasting: self.is_lasting(&wait), wait: Some(wait) });
         }

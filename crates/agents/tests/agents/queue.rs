@@ -47,7 +47,11 @@ async fn run_behind_held_call(site: &Site, request: OpRequest) -> OpOutcome {
 #[tokio::test]
 async fn an_instance_and_its_promoted_role_wait_for_each_other() {
     use OpAction::{Monitor, Notify, Probe, Start};
+    let mut primitive = instance(Probe);
+    let spec = std::sync::Arc::make_mut(&mut primitive.resource);
+    (spec.id, spec.args) = ("db".into(), Vec::new());
     for (first, second, log) in [
+        (instance(Monitor), primitive, "monitor monitor"),
         (instance(Monitor), promoted_role(Start), "monitor promote monitor"),
         (instance(Monitor), promoted_role(Probe), "monitor monitor"),
         (instance(Probe), instance(Notify), "monitor notify"),
