@@ -3,7 +3,7 @@
 use crate::node::Node;
 use crate::{Output, Severity};
 use hearth_cib::{Entry, ReportKind};
-use hearth_executor::{AddressChange, Context, ExecutorInput, ExecutorOutput, Rights};
+use hearth_executor::{AddressChange, ExecutorInput, ExecutorOutput, Rights};
 use hearth_types::{OpAction, ResourceId, Timestamp};
 
 impl Node {
@@ -29,25 +29,8 @@ impl Node {
         self.tell(now, ExecutorInput::Failing(self.cluster.config.failing.clone()));
         self.tell(now, ExecutorInput::Started { adoptable });
         self.tell(now, ExecutorInput::OpenFailures(self.lease.failures.clone()));
-        self.tell_graph(now);
-    }
-
-    fn tell_graph(&mut self, now: Timestamp) {
-        let (graph, digest) = (&self.cluster.config.graph, self.cluster.digest.1);
-        if !self.resources.executor.has_graph(graph, digest) {
-            self.tell(now, ExecutorInput::Graph { graph: graph.clone(), digest });
-        }
-    }
-
-    /// Tells the executor about this node's circumstances. `awaits_files` can only be set here, not cleared, unless `may_resume`.
-    fn tell_context(&mut self, now: Timestamp, may_resume: bool) {
-        let known = self.resources.executor.context();
-        let context = Context {
-            is_releasing: self.cluster.shutdown.is_some() || self.cluster.ledger.record().is_none(),
-            awaits_files: self.rewriting.is_writing(&self.cluster) || (known.awaits_files && !may_resume),
-        };
-        if context != known {
-            self.tell(now, ExecutorInput::Context(context));
+        if let Some(graph) = self.resources.new_graph(&self.cluster) {
+            self.tell(now, graph);
         }
     }
 
@@ -56,8 +39,15 @@ impl Node {
         if *self.resources.executor.failing() != self.cluster.config.failing {
             self.tell(now, ExecutorInput::Failing(self.cluster.config.failing.clone()));
         }
-        self.tell_graph(now);
-        self.tell_context(now, false);
+        if let Some(graph) = self.resources.new_graph(&self.cluster) {
+            self.tell(now, graph);
+        }
+        // A wait for the files begins before the executor sees a new record, and ends after that.
+        let awaits_files = self.rewriting.is_writing(&self.cluster);
+        let was_waiting = self.resources.executor.context().awaits_files;
+        if let Some(context) = self.resources.new_context(&self.cluster, awaits_files || was_waiting) {
+            self.tell(now, context);
+        }
         let rights = self.epoch.rights(&self.cluster, &self.lease, now);
         let news = self.resources.told_rights != Some(rights);
         if news && self.fx.record_changed {
@@ -74,7 +64,9 @@ impl Node {
                 self.tell(now, ExecutorInput::RecordChanged(&record));
             }
         }
-        self.tell_context(now, true);
+        if let Some(context) = self.resources.new_context(&self.cluster, awaits_files) {
+            self.tell(now, context);
+        }
         // What was silent before somebody turned up who cannot be read starts nothing: then the wire is told first.
         let doubted = self.lease.doubted_for(&self.cluster, now);
         self.resources.told_rights = Some(rights);

@@ -10,7 +10,7 @@ use crate::effects::Effects;
 use crate::resources::copies::Notices;
 use crate::resources::node_attributes::Told;
 use hearth_cib::{Entry, Record, Report, ReportKind};
-use hearth_executor::{Executor, ExecutorInput, ExecutorOutput, NoteKind, OutgoingReport, Policy, Rights};
+use hearth_executor::{Context, Executor, ExecutorInput, ExecutorOutput, NoteKind, OutgoingReport, Policy, Rights};
 use hearth_ledger::Ledger;
 use hearth_types::{Admission, AssignmentId, EpochName, Incarnation, NodeName, ResourceId, ResourceSpec, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -199,6 +199,19 @@ impl Resources {
                 self.executor.handle(now, unclear, orders);
             }
         }
+    }
+
+    /// Returns the graph of this node's files as an input, unless the executor has it.
+    pub(crate) fn new_graph(&self, cluster: &Cluster) -> Option<ExecutorInput<'static>> {
+        let (graph, digest) = (&cluster.config.graph, cluster.digest.1);
+        (!self.executor.has_graph(graph, digest)).then(|| ExecutorInput::Graph { graph: graph.clone(), digest })
+    }
+
+    /// Returns this node's circumstances as an input, unless the executor has them.
+    pub(crate) fn new_context(&self, cluster: &Cluster, awaits_files: bool) -> Option<ExecutorInput<'static>> {
+        let is_releasing = cluster.shutdown.is_some() || cluster.ledger.record().is_none();
+        let context = Context { is_releasing, awaits_files };
+        (context != self.executor.context()).then_some(ExecutorInput::Context(context))
     }
 
     pub(crate) fn everything_is_known(&self) -> bool {
