@@ -41,7 +41,12 @@ pub(super) fn text(socket: &Path, directory: &Path, config: &Config) -> Result<S
     let score = |name: &String| {
         format!("the agent of {name} reports a promotion score; its real scores may promote another node")
     };
-    let assumptions: Vec<String> = trace.assumed_scores.iter().map(score).collect();
+    let mut assumptions: Vec<String> = trace.assumed_scores.iter().map(score).collect();
+    if trace.resumes_management {
+        assumptions.push(
+            "no parameter was changed while its resource was unmanaged; such a resource will restart now".to_owned(),
+        );
+    }
     Ok(section("plan", &steps)
         + &section("pause", &pauses(socket, config, &trace)?)
         + &section("assumes", &assumptions))

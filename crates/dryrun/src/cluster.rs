@@ -9,7 +9,7 @@ use core::time::Duration;
 use hearth_cib::{AttributeChange, Entry, Holder, Record, Rejection, Report};
 use hearth_config::Config;
 use hearth_executor::{Executor, ExecutorInput, ExecutorOutput, Rights};
-use hearth_graph::Graph;
+use hearth_graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
 use hearth_scheduler::{Alive, plan_for};
 use hearth_types::{
     Incarnation, Index, NodeName, OpAction, OpRequest, OpResult, ResourceSpec, Timestamp, copy_name, plain_name,
@@ -110,6 +110,14 @@ impl<'a> Cluster<'a> {
     }
 
     fn configure(&mut self, config: &Config) -> Result<(), Rejection> {
+        let is_managed = |graph: &Graph, spec: &ResourceSpec, node: &NodeName| {
+            graph.management(spec) == Management::Managed
+                && !graph.is_node_in_maintenance(node, self.record.attribute(node, MAINTENANCE_ATTRIBUTE))
+        };
+        self.trace.resumes_management |= self.record.may_be_active.keys().any(|(id, node)| {
+            let resumes = |spec| !is_managed(&self.alive.graph, spec, node) && is_managed(&config.graph, spec, node);
+            self.record.spec(id).is_some_and(resumes)
+        });
         let (model, nodes) = (config.resources.clone(), config.cluster.nodes.clone());
         self.apply(&Entry::Configure { model, digest: hearth_config::digest(config).1, nodes })?;
         (self.alive.rules, self.alive.failing) = (config.rules.clone(), config.failing.clone());

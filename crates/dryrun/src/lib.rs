@@ -113,6 +113,9 @@ pub struct Trace {
     pub placement: BTreeMap<ResourceId, BTreeSet<NodeName>>,
     /// Promotable primitives that got a score from the script, because the real agent only reports one when it runs.
     pub assumed_scores: BTreeSet<String>,
+    /// True if Hearth resumes managing a resource. If its parameters were changed meanwhile, it will be restarted or reloaded,
+    /// which the calls do not show: only its own node knows the parameters that it is running with.
+    pub resumes_management: bool,
     /// False if the actions did not come to an end, so that the dry run was cut off.
     pub is_settled: bool,
 }

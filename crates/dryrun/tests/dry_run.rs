@@ -128,3 +128,17 @@ fn a_group_that_is_cloned_or_no_longer_cloned_is_running_afterwards() {
         assert_eq!(on_a, ["stop web", "stop disk", "start disk", "start web"], "{}", steps(&trace, 1));
     }
 }
+
+/// Harm: the plan for the end of a maintenance promises that nothing stops, and a change made during it restarts a database.
+#[test]
+fn the_end_of_a_maintenance_is_flagged() {
+    let web = "primitive web ocf:site:web\nlocation l web 100: a\n";
+    let managed = config(web);
+    for setting in
+        ["property maintenance-mode=true", "rsc_defaults is-managed=false", "node a attributes maintenance=on"]
+    {
+        let unmanaged = config(&format!("{web}{setting}\n"));
+        let events = [Event::Configure(&managed), Event::Configure(&unmanaged), Event::Configure(&managed)];
+        assert!(!run(&events[..2]).resumes_management && run(&events).resumes_management, "{setting}");
+    }
+}
