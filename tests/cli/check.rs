@@ -320,7 +320,8 @@ fn resources_of_a_crm_file_are_described_by_their_constraints() {
                primitive follower systemd:c\ncolocation c inf: follower home\n\
                primitive pinned systemd:d\nlocation l3 pinned -inf: h1\n\
                primitive off systemd:e meta target-role=Stopped\n\
-               primitive probed systemd:f\nlocation l4 probed rule -inf: not_defined reachable\n";
+               primitive probed systemd:f\nlocation l4 probed rule -inf: not_defined reachable\n\
+               property default-action-timeout=90s\n";
     std::fs::write(folder.path().join("resources.crm"), crm).unwrap();
     std::fs::write(folder.path().join("haresources"), "").unwrap();
     let said = String::from_utf8_lossy(&check(folder.path()).stdout).into_owned();
@@ -330,6 +331,7 @@ fn resources_of_a_crm_file_are_described_by_their_constraints() {
         "follower: on h2, else h1",
         "pinned: on h2, else nowhere",
         "no other node may run it (pinned)",
+        "by their timeouts at most 90.0 s",
         "off: stopped by the configuration",
         "probed: on a node that depends on",
     ] {

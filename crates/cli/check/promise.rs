@@ -3,7 +3,7 @@
 use crate::clock;
 use hearth_config::{ClusterConfig, Config, Medium, REACTION, Timing, fenced_within};
 use hearth_fencer::Policy;
-use hearth_types::{NodeName, by_any_clock};
+use hearth_types::{NodeName, ResourceSpec, by_any_clock};
 use std::time::Duration;
 
 /// For how long stalls are looked for.
@@ -116,7 +116,10 @@ fn takeover(config: &Config) -> Option<String> {
     }
     let slowest = config.resources.groups.iter().map(|group| {
         let timed = group.resources.iter().filter(|spec| spec.address().is_none());
-        timed.map(|spec| spec.timeouts.start).sum::<Duration>()
+        let timeouts = |spec: &ResourceSpec| {
+            config.graph.operations(spec).map_or(spec.timeouts, |it| it.applied_to(spec).timeouts)
+        };
+        timed.map(|spec| timeouts(spec).start).sum::<Duration>()
     });
     let start = match slowest.max().filter(|longest| !longest.is_zero()) {
         Some(longest) => {

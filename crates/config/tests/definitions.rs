@@ -116,3 +116,13 @@ fn an_alert_of_the_file_takes_effect_or_is_refused() {
         assert!(parsed.config.is_none() && parsed.complaints.iter().any(|it| it.code == "bad-alert"), "{wrong}");
     }
 }
+
+/// Harm: a failed deep check that was meant to be ignored restarts the database, or a real failure is ignored.
+#[test]
+fn monitors_that_differ_in_on_fail_are_named() {
+    let is_named = |more: &str| {
+        let parsed = read(&format!("{WEB} op monitor interval=5 op monitor interval=60 {more}"));
+        parsed.complaints.iter().any(|it| it.level == Level::Warning && it.title.contains("differ in on-fail"))
+    };
+    assert!(is_named("on-fail=ignore") && !is_named("on-fail=restart") && !is_named("on-fail=block role=Promoted"));
+}

@@ -1,6 +1,6 @@
 //! What a file asks for and no hearthd does yet.
 
-use crate::model::{Model, OnFail, Operation};
+use crate::model::{Model, OnFail, Operation, Role};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -46,6 +46,21 @@ impl Model {
                     at: member.id.at.clone(),
                     title: format!("`{}`: on-fail of its {} is not in hearthd", member.id.text, operation.action),
                     help: "after a failed start the next node is tried; after a failed stop the node is fenced, else it waits",
+                    is_refused: false,
+                });
+            }
+            let differ = |promoted: bool| {
+                let monitors = member.operations.iter().filter(|it| it.action == "monitor");
+                let mut policies =
+                    monitors.filter(|it| (it.role == Some(Role::Promoted)) == promoted).map(|it| it.on_fail);
+                let first = policies.next().flatten().or(self.operations.on_fail).unwrap_or(OnFail::Restart);
+                policies.any(|policy| policy.or(self.operations.on_fail).unwrap_or(OnFail::Restart) != first)
+            };
+            if differ(false) || differ(true) {
+                found.push(Beyond {
+                    at: member.id.at.clone(),
+                    title: format!("`{}`: monitors of the same role cannot differ in on-fail", member.id.text),
+                    help: "the first on-fail that is written applies to all of them",
                     is_refused: false,
                 });
             }

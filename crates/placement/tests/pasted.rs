@@ -57,6 +57,7 @@ fn the_cause_is_named() {
         ("primitive a Dummy params options=\"-a\u{a0}-b\"", Level::Note, "no-break space"),
         ("# crm configure primitive a Dummy", Level::Note, "`#` begins a comment"),
         ("primitive a Dummy\n  params state=/run/a", Level::Error, "end the previous line with \\"),
+        ("\u{1b}[33mprimitive\u{1b}[0m a Dummy", Level::Error, "terminal colour code"),
         ("```\nprimitive a Dummy", Level::Error, "Markdown"),
         ("1. primitive a Dummy", Level::Error, "line number"),
         ("crm resource start a", Level::Error, "command of the crm shell"),

@@ -111,7 +111,7 @@ pub(super) static OPERATIONS: &[OptionRow] = &[
     obeyed(Action, &["monitor"], Any, "a recurring monitor"),
     obeyed(Action, &["start", "stop", "promote", "demote", "notify"], Any, "sets the timeout of that action"),
     obeyed(Action, &["migrate_to", "migrate_from"], Any, "sets the timeout of a live migration"),
-    harmless(Action, &["reload", "reload-agent"], Any, "a reload has no timeout of its own"),
+    obeyed(Action, &["reload", "reload-agent"], Any, "sets the timeout of a reload"),
     harmless(Action, &["status"], Any, "write `op monitor` to set the interval of the recurring monitor"),
     harmless(
         Action,

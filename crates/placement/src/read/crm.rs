@@ -294,9 +294,16 @@ fn operation(draft: &mut Draft<'_>, words: &[Name]) -> Option<Operation> {
     if is_obeyed && action.text.contains(char::is_uppercase) {
         let title = format!("`op {}` is ignored, because actions are case-sensitive", action.text);
         draft.report.unsupported(UNSUPPORTED_OPTION, &action.at, title, "write it in lower case");
-    } else if is_obeyed && action.text != "monitor" && !operation.interval.is_zero() {
-        let title = format!("the interval of `op {}` has no effect: only monitors recur", action.text);
-        draft.report.note("unused-interval", &action.at, title, "write interval=0");
+    } else if is_obeyed && (action.text != "monitor" || operation.interval.is_zero()) {
+        let unused = [
+            ("interval", !operation.interval.is_zero()),
+            ("start-delay", operation.start_delay.is_some_and(|delay| !delay.is_zero())),
+            ("enabled", operation.enabled == Some(false)),
+        ];
+        for (name, _) in unused.into_iter().filter(|(_, is_set)| *is_set) {
+            let title = format!("`{name}` of `op {}` has no effect: it applies to recurring monitors", action.text);
+            draft.report.note("misplaced-option", &action.at, title, "");
+        }
     }
     Some(operation)
 }

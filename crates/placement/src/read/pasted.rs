@@ -126,6 +126,7 @@ fn altered(previous: char, letter: char, rest: &str) -> Option<(String, String)>
         '\u{2010}'..='\u{2015}' | '\u{2212}' => ("a typographic dash", '-'),
         '\u{a0}' | '\u{2007}' | '\u{202f}' => ("a no-break space", ' '),
         '\u{ff01}'..='\u{ff5e}' => ("a full-width character", char::from_u32(u32::from(letter) - 0xfee0)?),
+        '\u{1b}' => return Some(("a terminal colour code".into(), "the text without colours".into())),
         '&' => {
             let end = rest.bytes().take(8).position(|byte| byte == b';')?;
             let plain = match &rest[..end] {

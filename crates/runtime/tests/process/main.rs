@@ -34,6 +34,7 @@ const TESTS: &[Test] = &[
     ("a_trial_says_that_nobody_would_be_told", alerts::nobody_to_tell),
     ("a_foreign_user_is_refused", running::foreign_user),
     ("a_reload_takes_effect_or_is_refused_whole", running::reload),
+    ("a_refused_option_lets_the_daemon_start_and_blocks_a_changed_file", running::refused_option),
     ("a_reload_changes_log_environment_and_priority", running::reload_of_what_surrounds),
     ("a_reload_changes_media_and_puts_the_gate_up", running::reload_of_media_and_gate),
     ("a_thousand_reloads_leak_nothing", leaks::thousand_reloads),

@@ -60,6 +60,27 @@ pub fn reload() {
     }
 }
 
+/// Harm: after an upgrade the node does not start with the file that its cluster runs.
+pub fn refused_option() {
+    const CRM: &str = "primitive web Dummy meta target-role=Stopped multiple-active=block\n";
+    let mut machine = Machine::new(HA_CF, "");
+    machine.write("resources.crm", CRM);
+    machine.start("daemon");
+    machine.up();
+    assert!(machine.log().contains("`multiple-active=block` is not supported"), "{}", machine.log());
+    let reload = |crm: &str| {
+        machine.write("resources.crm", crm);
+        machine.ask(&Request::Reload)
+    };
+    assert!(matches!(reload(CRM), Some(Reply::Done { .. })));
+    let changed = reload(&format!("{CRM}location home web 5: alpha\n"));
+    assert!(
+        matches!(&changed, Some(Reply::Refused { reason, .. }) if reason.contains("multiple-active")),
+        "{changed:?}"
+    );
+    assert!(matches!(reload(&CRM.replace(" multiple-active=block", "")), Some(Reply::Done { .. })));
+}
+
 /// A service that writes down which colour it was told, each time that it is looked at.
 const PAINTER: &str = "#!/bin/sh\nhere=$(dirname \"$0\")\n[ \"$1\" = status ] && echo \"$HA_colour $HA_debug\" >> \"$here/seen\"\n\
     case $1 in start) touch \"$here/on\";; stop) rm -f \"$here/on\";; status) [ -e \"$here/on\" ] && echo running || echo stopped;; esac\n";
