@@ -255,7 +255,7 @@ impl<'a> Change<'a> {
         let old = Sources { crm: Some(self.old.clone()), ..read(self.directory)? };
         let old = parse(&old, &files::System::new(self.directory));
         let is_known = |it: &&Complaint| old.complaints.iter().any(|known| known.title == it.title);
-        let warnings = parsed.complaints.iter().filter(|it| it.level == Level::Warning && it.file == FileKind::Crm);
+        let warnings = parsed.complaints.iter().filter(|it| it.level != Level::Error && it.file == FileKind::Crm);
         let warnings: Vec<_> = warnings.filter(|it| it.code == NOT_YET || !is_known(it)).collect();
         // This machine lacks the agent, and has one of nearly that name.
         let slips: Vec<_> = warnings.iter().filter(|it| it.code == "unknown-script" && it.fix.is_some()).collect();

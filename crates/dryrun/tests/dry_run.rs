@@ -1,59 +1,14 @@
 //! Dry runs from an empty cluster.
 
-use hearth_config::{Config, Environment, InterfaceFacts, Sources, parse};
+mod host;
+
+use hearth_config::Config;
 use hearth_dryrun::{Event, State, Trace, dry_run};
-use hearth_types::{AgentClass, NodeName};
-use std::net::IpAddr;
+use hearth_types::NodeName;
 use std::time::Duration;
 
-/// A node that has every agent and every interface.
-struct Host;
-
-impl Environment for Host {
-    fn host_name(&self) -> String {
-        "a".into()
-    }
-    fn interface(&self, _: &str) -> Option<InterfaceFacts> {
-        Some(InterfaceFacts { addresses: vec![([10, 0, 0, 1].into(), 24)], has_broadcast: true, is_up: true })
-    }
-    fn interfaces(&self) -> Vec<String> {
-        vec!["eth0".into()]
-    }
-    fn resolve(&self, host: &str) -> Result<Vec<IpAddr>, String> {
-        Err(format!("{host} is unknown"))
-    }
-    fn script(&self, name: &str) -> Option<(AgentClass, String)> {
-        Some((AgentClass::Heartbeat, name.into()))
-    }
-    fn scripts(&self) -> Vec<String> {
-        Vec::new()
-    }
-    fn is_character_device(&self, _: &str) -> bool {
-        false
-    }
-    fn fence_program(&self, _: &str) -> Option<String> {
-        None
-    }
-    fn not_a_program(&self, _: &str) -> Option<String> {
-        None
-    }
-    fn text(&self, path: &str) -> Result<String, String> {
-        Err(format!("{path} does not exist"))
-    }
-    fn is_local_address(&self, _: IpAddr) -> bool {
-        false
-    }
-}
-
 fn config(crm: &str) -> Config {
-    let sources = Sources {
-        ha_cf: Some("node a b\nbcast eth0\n".into()),
-        authkeys: Some("auth 1\n1 sha256 only-for-this-dry-run\n".into()),
-        authkeys_mode: Some(0o600),
-        crm: Some(crm.into()),
-        ..Sources::default()
-    };
-    let parsed = parse(&sources, &Host);
+    let parsed = host::parse(crm);
     parsed.config.unwrap_or_else(|| panic!("{:?}", parsed.complaints))
 }
 

@@ -1,0 +1,123 @@
+//! Writes the examples as a CIB, the way crmsh would. It knows only the syntax that the examples use.
+
+use hearth_placement::definitions;
+use std::collections::BTreeMap;
+
+/// Returns an element with attributes in the form `name=value`. Of two attributes with the same name the last one counts.
+fn element(name: &str, attributes: &[String], content: &str) -> String {
+    let attributes: BTreeMap<&str, &str> = attributes.iter().filter_map(|pair| pair.split_once('=')).collect();
+    let attributes: String = attributes.iter().map(|(name, value)| format!(" {name}='{value}'")).collect();
+    format!("<{name}{attributes}>{content}</{name}>")
+}
+
+/// Returns a set of name-value pairs. Of two pairs with the same name only the last one is kept.
+fn set(name: &str, id: &str, pairs: &[String]) -> String {
+    let pairs: Vec<(&str, &str)> = pairs.iter().filter_map(|pair| pair.split_once('=')).collect();
+    let kept = pairs.iter().enumerate().filter(|(at, pair)| pairs[at + 1..].iter().all(|later| later.0 != pair.0));
+    let content: String = kept
+        .map(|(at, (key, value))| format!("<nvpair id='{id}-{name}-{at}' name='{key}' value='{value}'/>"))
+        .collect();
+    format!("<{name} id='{id}-{name}'>{content}</{name}>")
+}
+
+/// Returns the sections of a resource or node, such as `params ...` and `op ...`.
+fn sections(id: &str, words: &[String]) -> String {
+    let is_section = |word: &String| ["params", "attributes", "meta", "utilization", "op"].contains(&word.as_str());
+    let (mut sets, mut operations) = (String::new(), String::new());
+    for (at, section) in words.chunk_by(|_, next| !is_section(next)).enumerate() {
+        match section[0].as_str() {
+            "op" => {
+                let (level, mut attributes): (Vec<_>, Vec<_>) =
+                    section[2..].iter().cloned().partition(|it| it.starts_with("OCF_"));
+                attributes.splice(0..0, [format!("id={id}-{at}"), format!("name={}", section[1]), "interval=0".into()]);
+                operations += &element("op", &attributes, &set("instance_attributes", &format!("{id}-{at}"), &level));
+            }
+            "meta" => sets += &set("meta_attributes", id, section),
+            "utilization" => sets += &set("utilization", id, section),
+            _ => sets += &set("instance_attributes", id, section),
+        }
+    }
+    if operations.is_empty() { sets } else { sets + &element("operations", &[], &operations) }
+}
+
+fn constraint(words: &[String]) -> String {
+    let id = &words[1];
+    let (mut attributes, plain): (Vec<_>, Vec<_>) = words[2..].iter().cloned().partition(|word| word.contains('='));
+    let plain: Vec<&str> = plain.iter().map(|word| word.trim_end_matches(':')).collect();
+    let score = |score: &str| format!("score={}", score.replace("inf", "INFINITY"));
+    let (tag, own, content) = match (words[0].as_str(), &plain[..]) {
+        ("location", [resource, "rule", value, tests @ ..]) => {
+            let names = tests.iter().filter(|word| !matches!(**word, "defined" | "or")).enumerate();
+            let tests: String = names
+                .map(|(at, name)| format!("<expression id='e{at}' attribute='{name}' operation='defined'/>"))
+                .collect();
+            let rule = element("rule", &["id=r".into(), "boolean-op=or".into(), score(value)], &tests);
+            ("rsc_location", vec![format!("rsc={resource}")], rule)
+        }
+        ("location", [resource, value, node]) => {
+            ("rsc_location", vec![format!("rsc={resource}"), score(value), format!("node={node}")], String::new())
+        }
+        ("colocation", [value, follower, leader]) => (
+            "rsc_colocation",
+            vec![score(value), format!("rsc={follower}"), format!("with-rsc={leader}")],
+            String::new(),
+        ),
+        ("order", [kind, "(", a, b, ")", then]) => {
+            attributes.splice(0..0, ["id=s1".into(), "sequential=false".into()]);
+            let first = element(
+                "resource_set",
+                &std::mem::take(&mut attributes),
+                &format!("<resource_ref id='{a}'/><resource_ref id='{b}'/>"),
+            );
+            let sets = format!("{first}<resource_set id='s2'><resource_ref id='{then}'/></resource_set>");
+            ("rsc_order", vec![format!("kind={kind}")], sets)
+        }
+        ("order", [kind @ .., first, then]) => {
+            let kind = kind.iter().map(|kind| format!("kind={kind}"));
+            ("rsc_order", kind.chain([format!("first={first}"), format!("then={then}")]).collect(), String::new())
+        }
+        _ => panic!("unknown constraint: {words:?}"),
+    };
+    element(tag, &[vec![format!("id={id}")], own, attributes].concat(), &content)
+}
+
+/// Returns the XML form of a configuration in crm syntax.
+pub fn of(crm: &str) -> String {
+    let mut parts: BTreeMap<&str, String> = BTreeMap::new();
+    let mut resources: Vec<(String, String)> = Vec::new();
+    for words in definitions(crm).into_iter().map(|definition| definition.words) {
+        let id = words.get(1).cloned().unwrap_or_default();
+        let (part, xml) = match words[0].as_str() {
+            "primitive" => {
+                let agent = match words[2].strip_prefix("stonith:") {
+                    Some(kind) => format!("class='stonith' type='{kind}'"),
+                    None => format!("class='ocf' provider='heartbeat' type='{}'", words[2]),
+                };
+                resources.push((
+                    id.clone(),
+                    format!("<primitive id='{id}' {agent}>{}</primitive>", sections(&id, &words[3..])),
+                ));
+                continue;
+            }
+            kind @ ("clone" | "ms") => {
+                let (_, inner) =
+                    resources.remove(resources.iter().position(|(name, _)| *name == words[2]).expect("a primitive"));
+                let tag = if kind == "ms" { "master" } else { "clone" };
+                resources
+                    .push((id.clone(), element(tag, &[format!("id={id}")], &(sections(&id, &words[3..]) + &inner))));
+                continue;
+            }
+            "node" => {
+                ("nodes", element("node", &[format!("id={id}"), format!("uname={id}")], &sections(&id, &words[2..])))
+            }
+            "property" => ("crm_config", set("cluster_property_set", "options", &words)),
+            "rsc_defaults" => ("rsc_defaults", set("meta_attributes", "resources", &words)),
+            "op_defaults" => ("op_defaults", set("meta_attributes", "operations", &words)),
+            _ => ("constraints", constraint(&words)),
+        };
+        parts.entry(part).or_default().push_str(&xml);
+    }
+    parts.insert("resources", resources.into_iter().map(|(_, xml)| xml).collect());
+    let parts: String = parts.iter().map(|(name, content)| element(name, &[], content)).collect();
+    format!("<cib><configuration>{parts}</configuration></cib>")
+}
