@@ -1,65 +1,78 @@
 //! Circles of orders and of infinite colocations: whoever is in one can never be right.
 
-use crate::model::{Constraint, Model, Name};
+use crate::model::{Action, Constraint, Model, Name};
 use crate::report::Report;
 use crate::score::Score;
 use alloc::collections::BTreeMap;
 use alloc::format;
-use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// Names the first circle of each kind.
+/// For each vertex, its successors with the index of the constraint; `None` links the members of a group.
+type Edges = Vec<Vec<(usize, Option<usize>)>>;
+
+/// Reports the first cycle of orders and the first of colocations.
 pub(super) fn complain(model: &Model, report: &mut Report) {
-    let mut units = BTreeMap::new();
-    for (at, unit) in model.units.iter().enumerate() {
-        unit.names().for_each(|name| _ = units.insert(name.text.as_str(), at));
+    let kinds = [("orders", "wait for each other"), ("colocations", "follow each other")];
+    let (by_member, by_unit) = (edges(model, true), edges(model, false));
+    for (((kind, verb), by_member), by_unit) in kinds.into_iter().zip(by_member).zip(by_unit) {
+        let Some(among_units) = circle(&by_unit) else { continue };
+        let (circle, what, help) = match circle(&by_member) {
+            Some(circle) => (circle, verb, "remove one of them: nothing in a circle can come first"),
+            None => (
+                among_units,
+                "put a resource between the members of a group, which Hearth does not support",
+                "move that resource into the group, or replace the group with order and colocation constraints",
+            ),
+        };
+        let name = |at: &usize| model.constraints[*at].id();
+        let Some(last) = circle.iter().map(name).max_by_key(|name| name.at.start) else { continue };
+        let shown: Vec<&str> = circle.iter().take(6).map(|at| name(at).text.as_str()).collect();
+        let more = if circle.len() > shown.len() { " ..." } else { "" };
+        report.unsupported("circle", &last.at, format!("these {kind} {what}: {}{more}", shown.join(", ")), help);
     }
-    let find = |name: &Name| units.get(name.text.as_str()).copied();
-    let (mut orders, mut colocations) = (vec![Vec::new(); model.units.len()], vec![Vec::new(); model.units.len()]);
+}
+
+/// Returns the edges of orders and of colocations. A vertex is a primitive if `by_member` is true, and otherwise a unit.
+fn edges(model: &Model, by_member: bool) -> [Edges; 2] {
+    // For each name: its unit, its first vertex and its last vertex.
+    let (mut spans, mut orders) = (BTreeMap::new(), Edges::new());
+    for (at, unit) in model.units.iter().enumerate() {
+        let first = orders.len();
+        let last = if by_member { first + unit.members.len() - 1 } else { first };
+        orders.extend((first..last).map(|vertex| vec![(vertex + 1, None)]).chain([Vec::new()]));
+        spans.extend(unit.names().map(|name| (name.text.as_str(), (at, first, last))));
+        spans.extend(unit.members.iter().zip(first..=last).map(|(it, vertex)| (&*it.id.text, (at, vertex, vertex))));
+    }
+    let mut colocations = orders.clone();
+    let link = |edges: &mut Edges, from: &Name, to: &Name, constraint: usize| {
+        if let (Some((unit, _, from)), Some((other, to, _))) = (spans.get(&*from.text), spans.get(&*to.text))
+            && unit != other
+        {
+            edges[*from].push((*to, Some(constraint)));
+        }
+    };
     for (at, constraint) in model.constraints.iter().enumerate() {
         match constraint {
             Constraint::Order(order) => order.pairs(|pair| {
                 // Starts and promotions of one are two things: a clone starts, something else runs, then it is promoted.
-                if let (Some(first), Some(then)) = (find(pair.first), find(pair.then))
-                    && first != then
-                    && pair.action == crate::model::Action::Start
-                    && pair.then_action == crate::model::Action::Start
-                {
-                    orders[first].push((then, at));
+                if (pair.action, pair.then_action) == (Action::Start, Action::Start) {
+                    link(&mut orders, pair.first, pair.then, at);
                 }
             }),
             Constraint::Together(together) if together.score == Score::MUST => together.pairs(|pair| {
-                if let (Some(follower), Some(leader)) = (find(pair.follower), find(pair.leader))
-                    && follower != leader
-                    && pair.follower_role == pair.leader_role
-                {
-                    colocations[leader].push((follower, at));
+                if pair.follower_role == pair.leader_role {
+                    link(&mut colocations, pair.leader, pair.follower, at);
                 }
             }),
             _ => {}
         }
     }
-    for (edges, what) in
-        [(orders, "these orders wait for each other"), (colocations, "these colocations follow each other")]
-    {
-        let Some(circle) = circle(&edges) else { continue };
-        let name = |at: &usize| model.constraints[*at].id();
-        let Some(last) = circle.iter().map(name).max_by_key(|name| name.at.start) else { continue };
-        let shown: Vec<&str> = circle.iter().take(6).map(|at| name(at).text.as_str()).collect();
-        let more = if circle.len() > shown.len() { " ..." } else { "" };
-        let title = format!("{what}: {}{more}", shown.join(", "));
-        report.unsupported(
-            "circle",
-            &last.at,
-            String::from(&*title),
-            "remove one of them: nothing in a circle can come first",
-        );
-    }
+    [orders, colocations]
 }
 
 /// Constraints of a circle, in its order.
-fn circle(edges: &[Vec<(usize, usize)>]) -> Option<Vec<usize>> {
+fn circle(edges: &Edges) -> Option<Vec<usize>> {
     #[derive(Clone, Copy, PartialEq)]
     enum Seen {
         No,
@@ -72,7 +85,7 @@ fn circle(edges: &[Vec<(usize, usize)>]) -> Option<Vec<usize>> {
             continue;
         }
         // Unit, next edge, constraint that led here.
-        let mut path = vec![(start, 0, usize::MAX)];
+        let mut path = vec![(start, 0, None)];
         seen[start] = Seen::OnPath;
         while let Some((unit, next, _)) = path.last_mut() {
             let Some((to, constraint)) = edges[*unit].get(*next).copied() else {
@@ -89,8 +102,9 @@ fn circle(edges: &[Vec<(usize, usize)>]) -> Option<Vec<usize>> {
                 }
                 Seen::OnPath => {
                     let from = path.iter().position(|(unit, ..)| *unit == to)?;
-                    let mut found: Vec<usize> = path[from + 1..].iter().map(|(_, _, constraint)| *constraint).collect();
-                    found.push(constraint);
+                    let mut found: Vec<usize> =
+                        path[from + 1..].iter().filter_map(|(_, _, constraint)| *constraint).collect();
+                    found.extend(constraint);
                     found.dedup();
                     return Some(found);
                 }

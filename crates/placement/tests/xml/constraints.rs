@@ -83,3 +83,16 @@ fn what_a_constraint_cannot_obey_is_named() {
         assert!(one.level != Level::Note && allows_start(one.code) && one.title.contains(words), "{text}: {one:?}");
     }
 }
+
+#[test]
+fn a_constraint_through_the_middle_of_a_group_is_not_called_a_circle() {
+    for (constraints, words) in [
+        ("order o Mandatory: a c\norder p Mandatory: c b", "orders put a resource between"),
+        ("colocation o inf: c a\ncolocation p inf: b c", "colocations put a resource between"),
+        ("order o Mandatory: b c\norder p Mandatory: c a", "orders wait for each other: p, o"),
+        ("order o Mandatory: g c\norder p Mandatory: c b", "orders wait for each other"),
+    ] {
+        let complaints = read(&format!("{RESOURCES}primitive c Dummy\ngroup g a b\n{constraints}\n")).1;
+        assert!(matches!(&complaints[..], [one] if one.title.contains(words)), "{constraints}: {complaints:?}");
+    }
+}
