@@ -191,3 +191,9 @@ fn references_cannot_multiply_a_file_without_bound() {
     let sets = format!("<utilization id='u'>{pair}</utilization>{}", "<utilization id-ref='u'/>".repeat(10_000));
     assert!(left_out(&cib(&primitive("a", &sets), "")).contains("expand to more than"));
 }
+
+#[test]
+fn a_large_group_stays_within_the_limit() {
+    let members: String = (0..10_000).map(|number| primitive(&format!("r{number}"), "")).collect();
+    assert_eq!(left_out(&cib(&format!("<group id='g'>{members}</group>"), "")), "");
+}

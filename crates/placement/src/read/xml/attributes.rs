@@ -57,7 +57,7 @@ impl<'a> Translator<'a> {
             for tag in self.input.children(source, &["nvpair"]) {
                 let Some((name, value)) = self.pair(tag) else { continue };
                 if fixed.contains(&name) || names.contains(&name) {
-                    let set = source.attribute("id").unwrap_or_default();
+                    let set = self.input.value(source, "id").unwrap_or_default();
                     self.output.comment(&format!("`{name}` of the set `{set}` is overridden by another value."));
                 } else {
                     pairs.push(token(format!("{name}={value}"), tag));

@@ -161,8 +161,11 @@ impl<'a> Translator<'a> {
     }
 
     fn set_members(&mut self, set: ResourceSet<'a>, qualifier: &str) -> Vec<Name> {
-        let suffix = self.input.value(set.source, qualifier).map(|text| format!(":{text}")).unwrap_or_default();
-        set.members.into_iter().map(|member| suffixed(member, &suffix)).collect()
+        let qualified = |member| match self.input.value(set.source, qualifier) {
+            Some(text) => suffixed(member, &format!(":{text}")),
+            None => member,
+        };
+        set.members.into_iter().map(qualified).collect()
     }
 
     /// Returns the tokens of all sets. A sequential set needs no brackets, unless it would merge with the set before it or the

@@ -29,7 +29,7 @@ pub(super) struct Input<'a> {
     skipped: BTreeSet<usize>,
     /// Title and remedy of each explicit omission, by its byte range.
     omissions: BTreeMap<(usize, usize), (String, &'static str)>,
-    /// Bytes that may still be read. At zero, all elements appear empty.
+    /// Bytes that may still be read. At zero, all elements appear to have no content and no attributes.
     budget: usize,
 }
 
@@ -45,21 +45,30 @@ impl<'a> Input<'a> {
         Input { root, targets, used, skipped, omissions, budget: EXPANSION_MAX + 8 * root.range().len() }
     }
 
+    /// Counts XML nodes against the budget. Returns false if it is exhausted.
+    pub(super) fn spend(&mut self, nodes: usize) -> bool {
+        self.budget = self.budget.saturating_sub(NODE_COST * nodes);
+        self.budget > 0
+    }
+
+    /// Counts the children of an element against the budget. Returns false if it is exhausted.
+    fn visit(&mut self, tag: Tag<'a>) -> bool {
+        self.budget > 0 && self.spend(tag.children().count())
+    }
+
     /// Returns the child elements that have one of these names, in document order.
     pub(super) fn children(&mut self, tag: Tag<'a>, names: &[&str]) -> Vec<Tag<'a>> {
-        if self.budget == 0 {
+        if !self.visit(tag) {
             return Vec::new();
         }
-        self.budget = self.budget.saturating_sub(tag.children().count());
         let found: Vec<_> = tag.children().filter(|child| names.contains(&child.tag_name().name())).collect();
-        self.budget = self.budget.saturating_sub(NODE_COST * found.len());
         self.used.extend(found.iter().map(|child| child.range().start));
         found
     }
 
     /// Returns the first child element with this name. A second one stays unused.
     pub(super) fn child(&mut self, tag: Tag<'a>, name: &str) -> Option<Tag<'a>> {
-        let found = tag.children().find(|child| child.has_tag_name(name))?;
+        let found = self.visit(tag).then(|| tag.children().find(|child| child.has_tag_name(name)))??;
         self.used.insert(found.range().start);
         Some(found)
     }
@@ -69,7 +78,7 @@ impl<'a> Input<'a> {
         let attribute = tag.attribute_node(key)?;
         self.used.insert(attribute.range().start);
         self.budget = self.budget.saturating_sub(attribute.value().len());
-        Some(attribute.value())
+        (self.budget > 0).then(|| attribute.value())
     }
 
     /// Returns the value of an attribute as a token.

@@ -13,6 +13,7 @@ mod rules;
 
 use crate::Complaint;
 use crate::report::Report;
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -67,7 +68,8 @@ pub fn translate(xml: &str) -> Translation {
     let mut translation = Translation::default();
     match Document::parse(xml) {
         Ok(document) => {
-            let mut translator = Translator { input: Input::new(&document), output: Output::default() };
+            let mut translator =
+                Translator { input: Input::new(&document), output: Output::default(), inherited: BTreeMap::new() };
             if let Some(configuration) = translator.find_configuration(document.root_element(), &mut report) {
                 translator.configuration(configuration);
                 translator.input.finish(&mut report);
@@ -95,6 +97,8 @@ fn report_syntax_error(text: &str, error: &Error, report: &mut Report) {
 struct Translator<'a> {
     input: Input<'a>,
     output: Output,
+    /// The parameter sets of groups and clones by the element's offset, so that a large group is searched only once.
+    inherited: BTreeMap<usize, Vec<Tag<'a>>>,
 }
 
 impl<'a> Translator<'a> {

@@ -51,7 +51,7 @@ impl<'a> Translator<'a> {
         for template in resources.iter().filter(|tag| tag.has_tag_name("template")) {
             let Some(id) = self.input.name(*template, "id") else { continue };
             let users = users.get(id.text.as_str()).map_or(&[][..], Vec::as_slice);
-            if users.iter().any(|user| self.needs_expansion(*template, *user)) {
+            if self.needs_expansion(*template, users) {
                 expanded.extend(template.attribute("id"));
                 self.output.comment(&format!("The template `{}` is copied into the members of this tag.", id.text));
                 let members = users.iter().filter_map(|user| self.input.token(*user, "id"));
@@ -71,15 +71,24 @@ impl<'a> Translator<'a> {
 
     /// Returns true if `primitive ID @TEMPLATE` would not mean what the XML means. In crm syntax a fence device names its own
     /// type, and a primitive can only override the values of a template, whatever the scores and operations are.
-    fn needs_expansion(&mut self, template: Tag<'a>, user: Tag<'a>) -> bool {
-        let inherited: BTreeSet<_> = self.operations(template).into_iter().map(operation_key).collect();
+    fn needs_expansion(&mut self, template: Tag<'a>, users: &[Tag<'a>]) -> bool {
+        let operations: BTreeSet<_> = self.operations(template).into_iter().map(operation_key).collect();
         let is_ranked =
             |owner: Tag<'a>| owner.children().any(|set| set.has_attribute("score") || set.has_attribute("id-ref"));
-        template.attribute("class") == Some("stonith")
-            || self.operations(user).into_iter().any(|op| inherited.contains(&operation_key(op)))
-            || parents(user).any(|parent| !self.input.children(parent, &["instance_attributes"]).is_empty())
-            || is_ranked(template)
-            || is_ranked(user)
+        let is_special = template.attribute("class") == Some("stonith") || is_ranked(template);
+        users.iter().any(|user| {
+            is_special
+                || is_ranked(*user)
+                || self.operations(*user).into_iter().any(|op| operations.contains(&operation_key(op)))
+                || parents(*user).any(|parent| !self.inherited_sets(parent).is_empty())
+        })
+    }
+
+    /// Returns the parameter sets that a group or clone passes on to its members.
+    fn inherited_sets(&mut self, parent: Tag<'a>) -> Vec<Tag<'a>> {
+        let find = || self.input.children(parent, &["instance_attributes"]);
+        let sets = self.inherited.entry(parent.range().start).or_insert_with(find);
+        if self.input.spend(sets.len()) { sets.clone() } else { Vec::new() }
     }
 
     /// Writes a resource after those inside it, and returns its name.
@@ -150,7 +159,7 @@ impl<'a> Translator<'a> {
             let mut lists = vec![owners.iter().flat_map(|owner| self.input.children(*owner, &[element])).collect()];
             if keyword == "params" {
                 let parents = owners.last().into_iter().flat_map(|primitive| parents(*primitive));
-                lists.extend(parents.map(|parent| self.input.children(parent, &[element])));
+                lists.extend(parents.map(|parent| self.inherited_sets(parent)));
             }
             let mut sets = self.attribute_sets(lists);
             for set in sets.iter_mut().filter(|_| keyword == "params") {

@@ -22,7 +22,7 @@ impl<'a> Translator<'a> {
     }
 
     fn expressions(&mut self, rule: Tag<'a>, depth: usize) -> Option<Vec<Name>> {
-        let operator = self.input.token(rule, "boolean-op").unwrap_or_else(|| token("and", rule));
+        self.input.accept(rule, &["boolean-op"]);
         let children = self.input.children(rule, &["expression", "date_expression", "rule"]);
         let is_known = |tag: &Tag<'a>| children.binary_search_by_key(&tag.range().start, |it| it.range().start).is_ok();
         let why = match rule.children().find(|child| child.is_element() && !is_known(child)) {
@@ -38,7 +38,7 @@ impl<'a> Translator<'a> {
         let mut tokens = Vec::new();
         for child in children {
             if !tokens.is_empty() {
-                tokens.push(operator.clone());
+                tokens.push(self.input.token(rule, "boolean-op").unwrap_or_else(|| token("and", rule)));
             }
             let translated = match child.tag_name().name() {
                 "expression" => self.attribute_expression(child),
