@@ -32,6 +32,9 @@ pub(crate) struct Facts {
     pub(crate) asked: BTreeMap<(usize, usize), i32>,
     /// The same of the promoted role, where that is possible at all.
     pub(crate) asked_promoted: BTreeMap<(usize, usize), i32>,
+    /// True if an instance of a cloned group that prefers another node waits until the instances there have kept their places.
+    /// Pacemaker 2.1.5 does not do that, and then puts two instances on one node.
+    pub(crate) keeps_groups_apart: bool,
 }
 
 /// What changed the score of a node.

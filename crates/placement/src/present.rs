@@ -59,7 +59,8 @@ impl<'a> Present<'a> {
         let (closed, blocked, failed) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         let (asked, asked_promoted) = (BTreeMap::new(), BTreeMap::new());
         let members = model.primitives().enumerate().map(|(at, (_, member))| (&*member.id.text, at)).collect();
-        Present { cluster, facts: Facts { up, now, closed, blocked, failed, asked, asked_promoted }, members }
+        let facts = Facts { up, now, closed, blocked, failed, asked, asked_promoted, keeps_groups_apart: true };
+        Present { cluster, facts, members }
     }
 
     /// That node can run something, unless the file sets it aside.
@@ -93,6 +94,11 @@ impl<'a> Present<'a> {
         let elsewhere = |running: &Running| !running.iter().any(|(at, _)| *at == node);
         let all = self.facts.now.iter().enumerate().filter(|(_, running)| elsewhere(running));
         self.facts.closed.extend(all.map(|(at, _)| (at, node)));
+    }
+
+    /// Ignores `target-role=Stopped` for a unit that nothing will stop, so that its dependents keep their places.
+    pub fn suspend_target_role(&mut self, unit: usize) {
+        self.cluster.stopped[self.cluster.pieces[unit].members.clone()].fill(false);
     }
 
     /// Something that the file does not say speaks for a unit to be there.

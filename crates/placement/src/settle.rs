@@ -73,6 +73,7 @@ impl<'a> Simulation<'a> {
         let up = (0..nodes.len()).map(|node| !is_away(node)).collect();
         let now = vec![Running::new(); cluster.stopped.len()];
         let facts = Facts {
+            keeps_groups_apart: false,
             up,
             now,
             closed: BTreeSet::new(),

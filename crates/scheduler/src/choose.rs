@@ -280,8 +280,8 @@ impl<'a> Planner<'a> {
         let Some(choice) = self.best(group, candidates, None) else {
             return (nobody(candidates), Some(nobody(candidates)));
         };
-        if let Some(node) = self.unheard(group) {
-            let why = format!("{node} is still checking what runs there");
+        let unheard = || self.unheard(group).map(|node| format!("{node} is still checking what runs there"));
+        if let Some(why) = self.undefined_here(group).or_else(unheard) {
             return (format!("waits: {why}"), Some(why));
         }
         let reason = choice.reason.clone();

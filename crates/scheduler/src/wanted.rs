@@ -1,12 +1,14 @@
 //! What resources.crm wishes: where each of its groups should be now, and after whom it starts.
 
 use crate::Alive;
+use crate::choose::unmanaged::management;
 use crate::verdict::obstacle;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
 use hearth_cib::{Record, ResourceState};
+use hearth_graph::Management;
 use hearth_placement::{Before, Model, Place, Present, Score, Unit};
 use hearth_types::{
     FailurePolicy, GroupId, GroupSpec, NodeName, OnFail, OpAction, ResourceId, copy_name, plain_name, promoted_name,
@@ -67,8 +69,10 @@ impl Wish {
 pub(crate) struct After {
     /// One of these is enough: copies of the same.
     pub(crate) any: Vec<GroupId>,
-    /// The other may not run without it.
+    /// The other may not start without it.
     pub(crate) is_strict: bool,
+    /// The other may not keep running without it either. False for `symmetrical=false`.
+    pub(crate) propagates: bool,
     /// Whatever else comes first with the same number is enough, too.
     pub(crate) choice: Option<usize>,
 }
@@ -241,6 +245,13 @@ impl<'a> Groups<'a> {
                 present.set_attribute(at, name, value);
             }
         }
+        let is_held =
+            |id: &GroupId| record.model.group(id).is_some_and(|it| management(record, view, it) != Management::Managed);
+        for (index, unit) in self.model.units.iter().enumerate() {
+            if self.all(unit, false).iter().all(is_held) {
+                present.suspend_target_role(index);
+            }
+        }
         self.open_nodes(view, &mut present);
         self.close_failed(view, &mut present);
         self.ask(&mut present);
@@ -373,7 +384,7 @@ impl<'a> Groups<'a> {
             for name in names {
                 let copy = self.on(unit, name);
                 if wish.node.as_ref() == Some(name) {
-                    wish.after.push(After { any: vec![copy.clone()], is_strict: true, choice: None });
+                    wish.after.push(After { any: vec![copy.clone()], is_strict: true, propagates: true, choice: None });
                 }
                 if self.may_hold(right, name)
                     && let Some(copy) = wishes.get_mut(&copy)
@@ -390,7 +401,8 @@ impl<'a> Groups<'a> {
         let all = self.all(unit, false);
         for (at, id) in all.iter().enumerate() {
             let Some(wish) = wishes.get_mut(id) else { continue };
-            let after = |first: &GroupId| After { any: vec![first.clone()], is_strict: false, choice: None };
+            let after =
+                |first: &GroupId| After { any: vec![first.clone()], is_strict: false, propagates: false, choice: None };
             wish.after.extend(all[..at].iter().map(after));
             wish.before.extend(all[at + 1..].iter().map(|later| (later.clone(), false)));
         }
@@ -416,7 +428,10 @@ impl<'a> Groups<'a> {
             let is_same = |after: &&mut After| before.choice.is_some() && after.choice == before.choice;
             match wish.after.iter_mut().find(is_same) {
                 Some(after) => after.any.extend(any),
-                None => wish.after.push(After { any, is_strict: before.is_strict, choice: before.choice }),
+                None => {
+                    let Before { is_strict, and_back, choice, .. } = *before;
+                    wish.after.push(After { any, is_strict, propagates: is_strict && and_back, choice });
+                }
             }
         }
     }
@@ -459,6 +474,6 @@ pub(crate) fn missing<'a>(wish: &'a Wish, wishes: &Wishes, starts: bool) -> Opti
     let is_up = |group: &GroupId| wishes.get(group).is_none_or(|wish| wish.is_up || (wish.is_live && !starts));
     let comes = |group: &GroupId| wishes.get(group).is_some_and(|wish| wish.node.is_some());
     let lacks = |after: &&After| !after.any.iter().any(is_up);
-    let counts = |after: &&After| after.is_strict || (starts && after.any.iter().any(comes));
+    let counts = |after: &&After| after.propagates || (starts && (after.is_strict || after.any.iter().any(comes)));
     wish.after.iter().filter(counts).find(lacks).and_then(|after| after.any.first())
 }

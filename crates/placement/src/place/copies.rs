@@ -248,6 +248,8 @@ impl Placing<'_> {
             }
         }
         let before = self.row(copy).to_vec();
+        let may_undo = prefer.is_some() && self.facts.keeps_groups_apart;
+        let rows: Vec<Vec<i32>> = parts.clone().filter(|_| may_undo).map(|part| self.row(part).to_vec()).collect();
         for item in self.members_of(copy) {
             if !self.states[item].is_placed {
                 for at in self.ties(item).follows.clone() {
@@ -264,9 +266,14 @@ impl Placing<'_> {
             && node != prefer
         {
             self.row_mut(copy).copy_from_slice(&before);
-            // A group stays where it was put.
             if parts.is_empty() {
                 self.unsettle(copy);
+            }
+            for (part, row) in parts.zip(rows) {
+                self.unsettle(part);
+                self.row_mut(part).copy_from_slice(&row);
+                (self.states[part].is_placed, self.states[part].seat) = (false, Seat::default());
+                self.states[copy].is_placed = false;
             }
             return false;
         }

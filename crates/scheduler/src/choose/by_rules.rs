@@ -34,6 +34,16 @@ impl Planner<'_> {
         }
     }
 
+    /// Returns why a group of resources.crm must wait if the DC's own file lacks it, and with that its constraints.
+    ///
+    /// The group does not wait while a node is away, because this may be its failover.
+    pub(super) fn undefined_here(&self, group: &GroupSpec) -> Option<String> {
+        let is_from_crm = !self.view.rules.is_empty() && (group.preferred.is_empty() || group.is_copy());
+        let is_complete = || self.record.node_order.iter().all(|node| self.view.alive.contains(node));
+        let why = "resources.crm on the DC does not define it; copy the file there and run `hearth reload`";
+        (is_from_crm && is_complete()).then(|| why.into())
+    }
+
     /// It stays where it is, or gives that up.
     pub(super) fn stay_or_go(
         &mut self,
@@ -90,7 +100,14 @@ impl Planner<'_> {
         let stops = |later: &(GroupId, bool)| {
             let (later, is_strict) = later;
             let goes = self.record.assignments.get(later).is_none_or(|assignment| {
-                self.wishes.get(later).is_some_and(|wish| wish.node.as_ref() != Some(&assignment.node))
+                let is_managed = |group| unmanaged::management(&self.record, self.view, group) == Management::Managed;
+                let is_stranded = |wish| {
+                    missing(wish, &self.wishes, false).is_some()
+                        && self.record.model.group(later).is_some_and(is_managed)
+                };
+                self.wishes
+                    .get(later)
+                    .is_some_and(|wish| wish.node.as_ref() != Some(&assignment.node) || is_stranded(wish))
             });
             // What goes on running keeps nobody waiting who stays.
             ((*is_strict && !wish.is_live) || goes) && self.record.model.group(later).is_some_and(is_active)

@@ -181,6 +181,56 @@ fn a_replacement_starts_only_after_the_dependents_have_stopped() {
     assert_eq!(rest(&mut story), ["stop app", "start disk on a", "start app on c"]);
 }
 
+/// Makes the DC plan by another text, without a change of the cluster state.
+fn plan_by(story: &mut Story, crm: &str) {
+    let (model, _) = hearth_placement::read(crm);
+    story.view.graph = hearth_graph::Graph::compile(&model);
+    story.view.rules = Rules::new(model, 3);
+}
+
+/// Harm: one instance is assigned and unassigned hundreds of times a second, and never runs.
+#[test]
+fn a_cloned_group_that_prefers_one_node_runs_on_all() {
+    let mut story = cluster(
+        "primitive lock Dummy\nprimitive disk Dummy\ngroup base lock disk\nclone all base\nlocation l all 200: c",
+    );
+    assert_eq!(rest(&mut story), ["start all@a on a, start all@b on b, start all@c on c"]);
+}
+
+#[test]
+fn an_asymmetrical_order_does_not_stop_the_dependent_when_the_predecessor_moves() {
+    let crm = "primitive disk Dummy\nprimitive app Dummy\nlocation l disk 100: b\nlocation m app 100: c\n\
+               order o Mandatory: disk app symmetrical=false";
+    let mut story = cluster(crm);
+    assert_eq!(rest(&mut story), ["start disk on b", "start app on c"]);
+    story.tell("leaving b");
+    assert_eq!(rest(&mut story), ["stop disk", "start disk on a"]);
+}
+
+/// Harm: a setting that is meant to wait until management resumes stops the dependents at once.
+#[test]
+fn target_role_of_an_unmanaged_resource_does_not_stop_its_dependents() {
+    let crm = |meta: &str| format!("primitive disk Dummy {meta}\nprimitive app Dummy\norder o Mandatory: disk app");
+    let mut story = cluster(&crm(""));
+    rest(&mut story);
+    plan_by(&mut story, &crm("meta is-managed=false target-role=Stopped"));
+    assert!(rest(&mut story).is_empty());
+    plan_by(&mut story, &crm("meta target-role=Stopped"));
+    assert_eq!(rest(&mut story), ["stop app", "stop disk"]);
+}
+
+/// Harm: another node is reloaded before the DC, and a new resource starts where its constraints forbid it.
+#[test]
+fn a_resource_waits_until_the_dc_knows_its_constraints() {
+    let (old, new) =
+        ("primitive disk Dummy\nlocation l disk 100: c\n", "primitive app Dummy\ncolocation c inf: app disk");
+    let mut story = cluster(&[old, new].concat());
+    plan_by(&mut story, old);
+    assert_eq!(rest(&mut story), ["start disk on c"]);
+    plan_by(&mut story, &[old, new].concat());
+    assert_eq!(rest(&mut story), ["start app on c"]);
+}
+
 #[test]
 fn an_ordered_clone_starts_one_instance_at_a_time() {
     let mut story = cluster("primitive db Dummy\nclone dbs db meta ordered=true");
