@@ -3,7 +3,7 @@
 use crate::kernel::{Active, Kernel};
 use crate::layout::{ms, us};
 use crate::rng::Rng;
-use hearth_types::{OpAction, OpId, OpOutcome, ResourceId, ResourceSpec, Timestamp};
+use hearth_types::{OpAction, OpId, OpOptions, OpOutcome, ResourceId, ResourceSpec, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -66,6 +66,8 @@ pub struct LiveOp {
     pub spec: ResourceSpec,
     /// Since when, in true time.
     pub began: Timestamp,
+    /// The settings that came with the request.
+    pub options: OpOptions,
     /// Kernel lifetime to set.
     pub lifetime: Option<Duration>,
     /// End of the right to start, on the machine's clock.
@@ -87,6 +89,12 @@ pub struct Agents {
     pub tried: BTreeSet<ResourceId>,
     /// A broken node (mutant): a status counts whatever that has shown.
     pub believes: bool,
+    /// The OCF services whose start fails, by primitive.
+    pub unstartable: BTreeSet<String>,
+    /// The OCF services that have set a promotion score, by primitive.
+    pub scored: BTreeSet<String>,
+    /// The finished operations whose repetition by the driver was cancelled, with the run of their daemon.
+    pub unwatched: BTreeSet<(u64, OpId)>,
 }
 
 impl Agents {

@@ -2,6 +2,7 @@
 
 use crate::agent::{self, Fate, Flaw, LiveOp};
 use crate::check::Seen;
+use crate::crm::service::is_service;
 use crate::kernel::Active;
 use crate::layout::{ms, us};
 use crate::mutant::Mutant;
@@ -48,6 +49,8 @@ impl World {
                 if let Some(key) = key {
                     let span = machine.rng.span(us(100), ms(5));
                     self.push(span, What::OpDone { node, key });
+                } else {
+                    machine.agents.unwatched.insert((run, id));
                 }
             }
             Output::GateTick { resources, hold, decided_at } => {
@@ -89,8 +92,7 @@ impl World {
                 self.push(ms(20), What::AlertDone { node, run, id });
             }
             Output::ChangeList { id, change, commit } => self.change_soon(node, id, change, commit),
-            // Nobody orders that here: what machines of a simulation run stands in no file.
-            Output::WriteResources { .. } => {}
+            Output::WriteResources { id, text } => self.write_resources_soon(node, id, &text),
             Output::AskWire { resources } => {
                 machine.asks = resources.into_iter().collect();
                 self.ask_on(node);
@@ -207,7 +209,7 @@ impl World {
             OpAction::Start if late => span = us(100),
             OpAction::Start => {
                 *machine.starts.entry(spec.id.clone()).or_default() += 1;
-                if spec.address().is_none() {
+                if spec.address().is_none() && !is_service(&spec) {
                     // Whatever becomes of it, from now on something of it may run.
                     let active = Active { spec: spec.clone(), expires: None };
                     machine.kernel.running.entry(spec.id.clone()).or_insert(active);
@@ -227,11 +229,15 @@ impl World {
             action: request.action,
             spec,
             began: now,
+            options: request.options.clone(),
             lifetime: request.lifetime,
             not_after: request.not_after,
             fate,
             cancelled: false,
         };
+        if is_service(&op.spec) {
+            self.begin_service_op(node, &op);
+        }
         let key = self.next_key();
         self.site.machines[node].ops.insert(key, op);
         self.push(span, What::OpDone { node, key });
@@ -248,6 +254,7 @@ impl World {
         let script = op.spec.address().is_none();
         let lie = machine.agents.lie(&op.spec.id).filter(|_| matches!(op.action, OpAction::Probe | OpAction::Monitor));
         let outcome = match (mutant, op.action) {
+            _ if is_service(&op.spec) => self.end_service_op(node, &op),
             (Some(Mutant::StopLies), OpAction::Stop) if script => OpOutcome::Ok,
             // What others have sent it has not begun.
             (Some(Mutant::KeepsArrivals), OpAction::Stop) if !machine.starts.contains_key(&op.spec.id) => OpOutcome::Ok,

@@ -113,6 +113,7 @@ impl World {
         }
         if !harmless {
             self.see(&Seen::FenceOrdered { node, target });
+            self.log(crate::crm::Fact::Fenced(target));
             let (one, other) = (self.site.name(node), self.site.name(target));
             self.tell(format!("{one} orders the power switch of {other}"));
         }

@@ -26,6 +26,22 @@ impl World {
         }
     }
 
+    /// Schedules [`hearth_controller::Output::WriteResources`]. The text must be that of a variant.
+    pub(crate) fn write_resources_soon(&mut self, node: usize, id: u64, text: &str) {
+        let Some(variant) = self.site.layout.crm.iter().rposition(|file| file.text == text) else { return };
+        let machine = &mut self.site.machines[node];
+        let (delay, run) = (machine.rng.span(ms(2), ms(60)), machine.run);
+        self.push(delay, What::WritesResources { node, run, id, variant });
+    }
+
+    pub(crate) fn write_resources(&mut self, node: usize, (run, id): (u64, u64), variant: usize) {
+        if self.site.machines[node].run == run && self.site.machines[node].controller.is_some() {
+            self.reload(node, variant);
+            let result = Ok(hearth_config::digest(&self.site.machines[node].config).0);
+            self.feed(node, Input::ListChanged { id, result });
+        }
+    }
+
     /// The files of a machine name just these.
     pub(crate) fn list(&mut self, node: usize, nodes: &[usize]) {
         let names = nodes.iter().map(|other| self.site.layout.names[*other].clone()).collect();

@@ -51,6 +51,8 @@ pub struct Kernel {
     pub gate: BTreeMap<ResourceId, Timestamp>,
     /// When something ended, in true time.
     pub vanished: BTreeMap<ResourceId, Timestamp>,
+    /// What the simulated OCF agents run, by primitive. These services are not in `running`.
+    pub services: BTreeMap<String, crate::crm::service::Service>,
 }
 
 impl Kernel {
@@ -83,5 +85,6 @@ impl Kernel {
             self.vanished.insert(resource, now);
         }
         self.gate.clear();
+        self.services.clear();
     }
 }

@@ -23,7 +23,7 @@ pub const fn us(span: u64) -> Duration {
 }
 
 /// `a` to `z`, and then `za`, `zb`, ...
-fn name(node: usize) -> NodeName {
+pub(crate) fn name(node: usize) -> NodeName {
     let letter = char::from(b'a' + (node % 26) as u8);
     NodeName::new(&format!("{}{letter}", "z".repeat(node / 26)))
 }
@@ -91,8 +91,8 @@ pub struct Layout {
     pub gate: bool,
     /// Groups by variant of the files; variant 0 is what the machines begin with.
     pub variants: Vec<Vec<GroupSpec>>,
-    /// What resources.crm wishes for the places of the groups that it names.
-    pub rules: hearth_config::Rules,
+    /// The `resources.crm` of each variant; empty if the groups come from haresources.
+    pub crm: Vec<crate::crm::CrmFile>,
     /// What follows when something fails while it runs.
     pub failing: FailurePolicy,
     /// Packets are really sealed and opened, so that corruption is of bytes.
@@ -153,7 +153,7 @@ impl Layout {
             auto_failback: false,
             gate: true,
             variants: vec![Vec::new()],
-            rules: hearth_config::Rules::default(),
+            crm: Vec::new(),
             failing: FailurePolicy::default(),
             sealed: false,
             drift: false,
@@ -287,7 +287,7 @@ impl Layout {
     /// The files of a machine in one variant.
     pub fn config(&self, node: usize, variant: usize) -> Config {
         let nodes = self.named_by(node);
-        Config {
+        let config = Config {
             cluster: ClusterConfig {
                 name: "sim".into(),
                 local: self.names[node].clone(),
@@ -314,12 +314,15 @@ impl Layout {
                 auto_failback: if self.auto_failback { AutoFailback::On } else { AutoFailback::Off },
                 witnesses: self.witness.map(|node| self.names[node].clone()).into_iter().collect(),
             },
-            rules: self.rules.clone(),
-            graph: hearth_config::Graph::compile(self.rules.model()),
+            graph: Default::default(),
+            rules: Default::default(),
             failing: self.failing.clone(),
             mounts: Default::default(),
             keys: Keys { signing: 1, keys: BTreeMap::new() },
-        }
+        };
+        let Some(file) = self.crm.get(variant) else { return config };
+        let Config { cluster, resources, keys, .. } = config;
+        Config { cluster, resources, keys, ..Config::clone(&file.config) }
     }
 
     /// As the files are read: what they show to be a machine of the cluster has no address any more.

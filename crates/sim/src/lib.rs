@@ -19,6 +19,7 @@ pub mod agent;
 pub mod check;
 mod claims;
 pub mod clock;
+pub mod crm;
 pub mod crowd;
 pub mod disk;
 mod draw;

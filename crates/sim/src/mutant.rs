@@ -123,4 +123,22 @@ pub enum Mutant {
     ForgetsArmed,
     /// Files are read as if a witness were a node like others.
     WitnessRuns,
+    /// The daemons ignore order constraints.
+    IgnoresOrders,
+    /// The daemons ignore location constraints.
+    IgnoresLocations,
+    /// The daemons ignore colocation constraints.
+    IgnoresColocations,
+    /// The daemons ignore `is-managed`, `maintenance` and `maintenance-mode`.
+    IgnoresManagement,
+    /// The daemons ignore changes to the parameters of a group's first member.
+    IgnoresParameters,
+    /// The daemons promote one instance more than `promoted-max`.
+    PromotesTooMany,
+    /// The daemons start only one instance of each clone.
+    StartsOneInstance,
+    /// The daemons restart a resource when its `migration-threshold` changes.
+    RestartsForMeta,
+    /// Every recurring monitor of an OCF agent reports a failure.
+    MonitorsFail,
 }

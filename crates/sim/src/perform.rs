@@ -288,6 +288,7 @@ impl World {
             }
             What::Planned { .. } => {}
             What::ChangesList { node, run, id, change, commit } => self.change_list(node, (run, id), &change, commit),
+            What::WritesResources { node, run, id, variant } => self.write_resources(node, (run, id), variant),
             What::SlotLook { node, run } => self.slot_look(node, run),
             What::SlotSaid { node, run, seen } => self.slot_said(node, run, seen),
             What::ClaimBegins { node, run, wake } => self.claim_begins(node, run, wake),

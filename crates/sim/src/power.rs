@@ -2,6 +2,7 @@
 
 use crate::act::SwitchMode;
 use crate::check::Seen;
+use crate::crm::Fact;
 use crate::layout::{ms, us};
 use crate::mutant::Mutant;
 use crate::queue::What;
@@ -35,12 +36,14 @@ impl World {
                 machine.kernel.running.retain(|_, active| active.spec.address().is_some());
             }
             self.close_watchdog(node);
+            self.log(Fact::DaemonKilled(node));
         }
     }
 
     pub(crate) fn power_off(&mut self, node: usize) {
         self.site.machines[node].paused = None;
         self.kill(node);
+        self.log(Fact::PowerLost(node));
         let now = self.site.now;
         let keeps_token = self.site.mutant == Some(Mutant::FencesWithoutToken);
         if node < 2 {

@@ -67,6 +67,8 @@ pub enum What {
     AlertDone { node: usize, run: u64, id: AlertId },
     /// A daemon looks at its files for a change of the list of nodes, or changes them.
     ChangesList { node: usize, run: u64, id: u64, change: hearth_config::ListChange, commit: bool },
+    /// A daemon replaces its `resources.crm` with that of a variant.
+    WritesResources { node: usize, run: u64, id: u64, variant: usize },
     /// A machine that was reset has booted.
     Boot { node: usize },
     /// The thread of a daemon that places everything is done.

@@ -27,7 +27,8 @@ pub fn now(site: &Site) -> String {
     let mut text = String::new();
     for node in site.nodes() {
         let machine = &site.machines[node];
-        let runs: Vec<&str> = machine.kernel.running.keys().map(|id| id.as_str()).collect();
+        let services = machine.kernel.services.keys().map(String::as_str);
+        let runs: Vec<&str> = machine.kernel.running.keys().map(|id| id.as_str()).chain(services).collect();
         let power = if machine.powered { "on" } else { "off" };
         // Writing to a string cannot fail.
         let _ = writeln!(text, "{}: power {power}, really runs: {}", site.name(node), runs.join(", "));

@@ -2,11 +2,12 @@
 //! the node is told when anything is new.
 
 use crate::agent::LiveOp;
+use crate::crm::service::is_service;
 use crate::layout::ms;
 use crate::queue::What;
 use crate::world::World;
 use hearth_controller::Input;
-use hearth_types::{OpAction, OpOutcome, ResourceSpec};
+use hearth_types::{OpAction, OpId, OpOutcome, ResourceSpec};
 use std::sync::Arc;
 
 /// One look of many.
@@ -18,6 +19,8 @@ pub struct Look {
     pub run: u64,
     /// Behind which operation; only the newest one of a resource counts.
     pub key: u64,
+    /// The daemon's id of that operation.
+    pub id: OpId,
     /// A monitor of what runs, or a probe of what does not.
     pub action: OpAction,
     /// At what.
@@ -32,9 +35,10 @@ impl World {
             (OpAction::Stop, OpOutcome::Ok) | (OpAction::Probe, OpOutcome::NotRunning) => OpAction::Probe,
             _ => return false,
         };
-        let Some(period) = action.period(&op.spec).filter(|_| self.site.layout.watches) else { return false };
+        let repeats = self.site.layout.watches && !op.options.explicit_monitors;
+        let Some(period) = action.period(&op.spec).filter(|_| repeats) else { return false };
         self.site.watched.insert((node, op.spec.id.clone()), key);
-        let look = Look { node, run: op.run, key, action, spec: Arc::new(op.spec.clone()) };
+        let look = Look { node, run: op.run, key, id: op.id, action, spec: Arc::new(op.spec.clone()) };
         self.push(period, What::Look(look));
         true
     }
@@ -50,6 +54,8 @@ impl World {
             return self.push(ms(50), What::Look(look));
         }
         let runs = match machine.agents.lie(id) {
+            _ if is_service(&look.spec) && machine.agents.unwatched.contains(&(look.run, look.id)) => return,
+            _ if is_service(&look.spec) => self.watch_service(look.node, look.action, &look.spec),
             Some(said) => said == OpOutcome::Ok,
             None => machine.kernel.runs(id),
         };

@@ -202,6 +202,7 @@ impl World {
         let old_list = self.site.mutant == Some(Mutant::CountsByOldList) && node == 0 && self.site.layout.is_to_come;
         let incarnation = self.incarnations.next_u64();
         self.power_on(node);
+        self.log(crate::crm::Fact::DaemonStarted(node));
         let machine = &mut self.site.machines[node];
         machine.run += 1;
         machine.take_list(now);

@@ -203,6 +203,15 @@ impl Checkers {
             Box::<nowhere::Nowhere>::default(),
             Box::<shown::Shown>::default(),
         ];
+        Checkers::of(all)
+    }
+
+    /// Returns the checkers with these names.
+    pub(crate) fn only(names: &[&str]) -> Checkers {
+        Checkers::of(Checkers::all().all.into_iter().filter(|checker| names.contains(&checker.name())).collect())
+    }
+
+    fn of(all: Vec<Box<dyn Checker>>) -> Checkers {
         let on_inputs = (0..all.len()).filter(|at| all[*at].sees_inputs()).collect();
         Checkers { all, on_inputs, gap: gap::Gap::default(), double: double::Double::default() }
     }

@@ -17,6 +17,7 @@ mod alone;
 mod claims;
 mod clock;
 mod crowd;
+mod failover_cost;
 mod groups;
 mod large;
 mod lies;

@@ -14,6 +14,16 @@ pub fn hunt(
     mutant: Option<Mutant>,
     enough: usize,
 ) -> BTreeMap<u64, Verdict> {
+    let failing = |seed| Some(swarm::judge(&draw(seed), mutant)).filter(|verdict| !verdict.complaints.is_empty());
+    in_parallel(seeds, failing, enough)
+}
+
+/// Calls `failing` for each seed until it has returned `enough` results, and returns those by seed.
+pub fn in_parallel<T: Send>(
+    seeds: Range<u64>,
+    failing: impl Fn(u64) -> Option<T> + Sync,
+    enough: usize,
+) -> BTreeMap<u64, T> {
     let next = AtomicU64::new(seeds.start);
     let failed = Mutex::new(BTreeMap::new());
     let count = || failed.lock().unwrap_or_else(PoisonError::into_inner).len();
@@ -26,8 +36,7 @@ pub fn hunt(
                     if seed >= seeds.end || count() >= enough {
                         return;
                     }
-                    let verdict = swarm::judge(&draw(seed), mutant);
-                    if !verdict.complaints.is_empty() {
+                    if let Some(verdict) = failing(seed) {
                         failed.lock().unwrap_or_else(PoisonError::into_inner).insert(seed, verdict);
                     }
                 }

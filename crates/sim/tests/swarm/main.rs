@@ -1,5 +1,6 @@
 //! Whole clusters under random faults, judged from outside (protocol section 8).
 
+mod crm;
 mod found;
 mod hunt;
 mod mutants;

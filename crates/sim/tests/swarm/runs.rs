@@ -12,7 +12,7 @@ use std::path::Path;
 const SEEDS: u64 = 2000;
 
 /// `HEARTH_NODES=N`: clusters of that size only.
-fn nodes() -> Option<usize> {
+pub fn nodes() -> Option<usize> {
     let text = std::env::var("HEARTH_NODES").ok()?;
     Some(text.parse().expect("HEARTH_NODES is a number"))
 }

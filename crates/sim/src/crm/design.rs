@@ -1,0 +1,315 @@
+//! The generator's own description of a configuration, and its crm text.
+
+use super::service::{Params, RELOADING_AGENT, RESTARTING_AGENT};
+use crate::Mutant;
+use crate::layout::name as node_name;
+
+/// A configuration. Constraints only point from later units to earlier ones, so they form no cycle.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Design {
+    /// The number of nodes.
+    pub nodes: usize,
+    /// The top-level resources.
+    pub units: Vec<Unit>,
+    /// The constraints.
+    pub constraints: Vec<Constraint>,
+    /// The default `resource-stickiness`.
+    pub stickiness: u32,
+    /// The property `maintenance-mode`.
+    pub maintenance_mode: bool,
+    /// The node that has the attribute `standby`.
+    pub standby: Option<usize>,
+    /// The node that has the attribute `maintenance`.
+    pub node_in_maintenance: Option<usize>,
+}
+
+/// A primitive or a group, which may be cloned.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Unit {
+    /// The name that constraints use.
+    pub name: String,
+    /// The primitives, in start order. The unit is a plain primitive if the first one has the unit's name.
+    pub members: Vec<Primitive>,
+    /// The clone around the members.
+    pub clone: Option<Cloning>,
+    /// The meta attributes of the outermost element.
+    pub meta: Meta,
+}
+
+/// A primitive.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Primitive {
+    /// Its id.
+    pub name: String,
+    /// True if its agent can reload the parameter `level`.
+    pub reloads: bool,
+    /// Its parameters.
+    pub(crate) params: Params,
+    /// True if the text lists the parameters in reverse order.
+    pub reversed: bool,
+    /// True if it is monitored every 1200 ms instead of every second.
+    pub slow_monitor: bool,
+    /// Its meta attributes, as a member of a group.
+    pub meta: Meta,
+}
+
+/// The meta attributes of a clone.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Cloning {
+    /// `clone-max`.
+    pub max: Option<usize>,
+    /// `promoted-max`; 0 if the clone is not promotable.
+    pub promoted_max: usize,
+    /// `notify`.
+    pub notify: bool,
+    /// `interleave`.
+    pub interleave: bool,
+    /// `ordered`.
+    pub ordered: bool,
+}
+
+/// Meta attributes that any resource can have.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub struct Meta {
+    /// `target-role=Stopped`.
+    pub stopped: bool,
+    /// `is-managed=false`.
+    pub unmanaged: bool,
+    /// `maintenance=true`.
+    pub maintenance: bool,
+    /// If not 0, a `migration-threshold` is written that is too high to be reached.
+    pub revision: u32,
+}
+
+/// The role of an instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    /// Running, whether promoted or not.
+    Started,
+    /// Promoted.
+    Promoted,
+}
+
+/// A unit in a role.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Target {
+    /// The unit's name.
+    pub unit: String,
+    /// The role.
+    pub role: Role,
+}
+
+/// The score of a constraint.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub enum Score {
+    /// `inf`.
+    Always,
+    /// `-inf`.
+    Never,
+    /// A preference.
+    Finite(i32),
+}
+
+/// The kind of an order constraint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OrderKind {
+    /// Mandatory and symmetrical.
+    Mandatory,
+    /// Mandatory, with `symmetrical=false`.
+    StartOnly,
+    /// Optional and symmetrical.
+    Optional,
+}
+
+/// A constraint.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Constraint {
+    /// The unit, the score and the node.
+    Location(String, Score, usize),
+    /// The dependent unit, the score and the unit that it follows.
+    Colocation(String, Score, Target),
+    /// The predecessor, the kind and the dependent.
+    Order(Target, OrderKind, Target),
+}
+
+impl Constraint {
+    /// Returns an id that does not change when other constraints are added or removed.
+    pub fn id(&self) -> String {
+        match self {
+            Constraint::Location(unit, _, node) => format!("{unit}-on-{}", node_name(*node)),
+            Constraint::Colocation(unit, _, with) => format!("{unit}-with-{}", with.unit),
+            Constraint::Order(first, _, then) => format!("{}-then-{}", first.unit, then.unit),
+        }
+    }
+
+    /// Returns the names of both units; a location returns its unit twice.
+    pub fn units(&self) -> [&str; 2] {
+        match self {
+            Constraint::Location(unit, ..) => [unit, unit],
+            Constraint::Colocation(unit, _, with) => [unit, &with.unit],
+            Constraint::Order(first, _, then) => [&first.unit, &then.unit],
+        }
+    }
+
+    /// Returns the constraint in crm syntax.
+    pub fn text(&self) -> String {
+        let id = self.id();
+        let score = |score: &Score| match score {
+            Score::Always => "inf".to_owned(),
+            Score::Never => "-inf".to_owned(),
+            Score::Finite(value) => value.to_string(),
+        };
+        let action = |target: &Target| match target.role {
+            Role::Started => format!("{}:start", target.unit),
+            Role::Promoted => format!("{}:promote", target.unit),
+        };
+        match self {
+            Constraint::Location(unit, value, node) => {
+                format!("location {id} {unit} {}: {}", score(value), node_name(*node))
+            }
+            Constraint::Colocation(unit, value, with) => {
+                let role = if with.role == Role::Promoted { ":Promoted" } else { "" };
+                format!("colocation {id} {}: {unit} {}{role}", score(value), with.unit)
+            }
+            Constraint::Order(first, kind, then) => {
+                let word = if *kind == OrderKind::Optional { "Optional" } else { "Mandatory" };
+                let symmetry = if *kind == OrderKind::StartOnly { " symmetrical=false" } else { "" };
+                format!("order {id} {word}: {} {}{symmetry}", action(first), action(then))
+            }
+        }
+    }
+}
+
+impl Meta {
+    fn words(&self) -> Vec<String> {
+        let flags = [
+            (self.stopped, "target-role=Stopped".to_owned()),
+            (self.unmanaged, "is-managed=false".to_owned()),
+            (self.maintenance, "maintenance=true".to_owned()),
+            (self.revision > 0, format!("migration-threshold={}", 1000 + self.revision)),
+        ];
+        flags.into_iter().filter_map(|(is_set, word)| is_set.then_some(word)).collect()
+    }
+}
+
+impl Cloning {
+    fn words(&self) -> Vec<String> {
+        let flags = [
+            (self.promoted_max > 0, format!("promotable=true promoted-max={}", self.promoted_max)),
+            (self.max.is_some(), format!("clone-max={}", self.max.unwrap_or(0))),
+            (self.notify, "notify=true".to_owned()),
+            (self.interleave, "interleave=true".to_owned()),
+            (self.ordered, "ordered=true".to_owned()),
+        ];
+        flags.into_iter().filter_map(|(is_set, word)| is_set.then_some(word)).collect()
+    }
+}
+
+fn meta_clause(words: &[String]) -> String {
+    if words.is_empty() { String::new() } else { format!(" meta {}", words.join(" ")) }
+}
+
+impl Unit {
+    /// Returns `promoted-max`, or 0 if the unit is not promotable.
+    pub fn promoted_max(&self) -> usize {
+        self.clone.map_or(0, |clone| clone.promoted_max)
+    }
+
+    /// Returns true if the unit is neither a group nor a clone.
+    pub fn is_primitive(&self) -> bool {
+        self.members[0].name == self.name
+    }
+
+    /// Returns the members that precede the first one with `target-role=Stopped`.
+    pub fn enabled_members(&self) -> &[Primitive] {
+        &self.members[..self.members.iter().position(|member| member.meta.stopped).unwrap_or(self.members.len())]
+    }
+
+    fn lines(&self) -> Vec<String> {
+        let primitive = |member: &Primitive| {
+            let agent = if member.reloads { RELOADING_AGENT } else { RESTARTING_AGENT };
+            let (port, level) = (format!("port={}", member.params.port), format!("level={}", member.params.level));
+            let params = if member.reversed { format!("{level} {port}") } else { format!("{port} {level}") };
+            let meta = meta_clause(&if self.is_primitive() { self.meta } else { member.meta }.words());
+            let interval = if member.slow_monitor { "1200ms" } else { "1s" };
+            let promoted = if self.promoted_max() > 0 { " op monitor interval=900ms role=Promoted" } else { "" };
+            format!("primitive {} {agent} params {params}{meta} op monitor interval={interval}{promoted}", member.name)
+        };
+        let mut lines: Vec<String> = self.members.iter().map(primitive).collect();
+        let members = self.members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(" ");
+        let name = &self.name;
+        match self.clone {
+            None if self.is_primitive() => {}
+            None => lines.push(format!("group {name} {members}{}", meta_clause(&self.meta.words()))),
+            Some(clone) => {
+                let meta = meta_clause(&[clone.words(), self.meta.words()].concat());
+                if self.members.len() == 1 {
+                    lines.push(format!("clone {name} {members}{meta}"));
+                } else {
+                    lines.push(format!("group {name}-group {members}"));
+                    lines.push(format!("clone {name} {name}-group{meta}"));
+                }
+            }
+        }
+        lines
+    }
+}
+
+impl Design {
+    /// Returns the unit of that name.
+    pub fn unit(&self, name: &str) -> Option<&Unit> {
+        self.units.iter().find(|unit| unit.name == name)
+    }
+
+    /// Returns every primitive with its unit.
+    pub fn primitives(&self) -> impl Iterator<Item = (&Unit, &Primitive)> {
+        self.units.iter().flat_map(|unit| unit.members.iter().map(move |member| (unit, member)))
+    }
+
+    /// Returns the primitive of that name, with its unit.
+    pub fn primitive(&self, name: &str) -> Option<(&Unit, &Primitive)> {
+        self.primitives().find(|(_, member)| member.name == name)
+    }
+
+    /// Returns the configuration in crm syntax.
+    pub fn text(&self) -> String {
+        let node = |node: usize| {
+            let standby = if self.standby == Some(node) { " standby=on" } else { "" };
+            let maintenance = if self.node_in_maintenance == Some(node) { " maintenance=true" } else { "" };
+            let keyword = if standby.is_empty() && maintenance.is_empty() { "" } else { " attributes" };
+            format!("node {}{keyword}{standby}{maintenance}", node_name(node))
+        };
+        let mut lines: Vec<String> = (0..self.nodes).map(node).collect();
+        lines.extend(self.units.iter().flat_map(Unit::lines));
+        lines.extend(self.constraints.iter().map(Constraint::text));
+        lines.push(format!("rsc_defaults resource-stickiness={}", self.stickiness));
+        lines.push("op_defaults timeout=2s".to_owned());
+        lines.extend(self.maintenance_mode.then(|| "property maintenance-mode=true".to_owned()));
+        lines.join("\n") + "\n"
+    }
+
+    /// Returns the configuration as a daemon with that defect would understand it.
+    pub(super) fn misread(&self, mutant: Option<Mutant>) -> Design {
+        let mut design = self.clone();
+        match mutant {
+            Some(Mutant::IgnoresOrders) => design.constraints.retain(|it| !matches!(it, Constraint::Order(..))),
+            Some(Mutant::IgnoresLocations) => design.constraints.retain(|it| !matches!(it, Constraint::Location(..))),
+            Some(Mutant::IgnoresColocations) => {
+                design.constraints.retain(|it| !matches!(it, Constraint::Colocation(..)));
+            }
+            Some(Mutant::IgnoresManagement) => (design.maintenance_mode, design.node_in_maintenance) = (false, None),
+            _ => {}
+        }
+        for unit in &mut design.units {
+            match (mutant, &mut unit.clone) {
+                (Some(Mutant::IgnoresManagement), _) => (unit.meta.unmanaged, unit.meta.maintenance) = (false, false),
+                (Some(Mutant::PromotesTooMany), Some(clone)) if clone.promoted_max > 0 => clone.promoted_max += 1,
+                (Some(Mutant::StartsOneInstance), Some(clone)) => clone.max = Some(1),
+                (Some(Mutant::RestartsForMeta), _) => unit.members[0].params.port += 100 * unit.meta.revision,
+                (Some(Mutant::IgnoresParameters), _) => unit.members[0].params = Params::default(),
+                _ => {}
+            }
+        }
+        design
+    }
+}

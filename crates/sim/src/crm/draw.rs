@@ -1,0 +1,302 @@
+//! Draws a configuration and its events from a seed.
+
+use super::design::{Cloning, Constraint, Design, OrderKind, Primitive, Role, Score, Target, Unit};
+use super::event::{Edit, Episode, Event, Flag, Outage};
+use super::play::Plan;
+use crate::Rng;
+use crate::layout::ms;
+
+/// The most node losses in a plan. The third loss quarantines a node, which the judge does not model.
+const LOSSES_MAX: usize = 2;
+
+/// Returns the plan of a seed. `nodes` fixes the size of the cluster.
+pub fn draw(seed: u64, nodes: Option<usize>) -> Plan {
+    let mut rng = Rng::new(seed, "crm");
+    let drawn = *rng.pick(&[2, 2, 2, 2, 2, 2, 3, 3, 3, 3, 4, 5]);
+    let stickiness = *rng.pick(&[0, 1, 100, 10_000, 10_000]);
+    let design = Design { nodes: nodes.unwrap_or(drawn), stickiness, ..Design::default() };
+    let mut generator = Generator { rng, design, names: 0, losses: 0, episodes: Vec::new() };
+    for _ in 0..2 + generator.rng.index(4) {
+        generator.new_unit().iter().for_each(|edit| generator.design.apply(edit));
+    }
+    let design = generator.design.clone();
+    while generator.episodes.len() < 8 {
+        generator.incident(true);
+    }
+    let Generator { mut rng, episodes, .. } = generator;
+    Plan { seed, design, episodes, loads: rng.chance(700), driver_monitors: rng.chance(500) }
+}
+
+struct Generator {
+    rng: Rng,
+    /// The configuration after the edits drawn so far.
+    design: Design,
+    names: usize,
+    losses: usize,
+    episodes: Vec<Episode>,
+}
+
+impl Generator {
+    fn node(&mut self) -> usize {
+        self.rng.index(self.design.nodes)
+    }
+
+    fn unit(&mut self) -> Unit {
+        self.rng.pick(&self.design.units).clone()
+    }
+
+    fn primitive(&mut self) -> String {
+        let unit = self.unit();
+        self.rng.pick(&unit.members).name.clone()
+    }
+
+    fn new_primitive(&mut self) -> Primitive {
+        self.names += 1;
+        Primitive { name: format!("p{}", self.names), reloads: self.rng.chance(700), ..Primitive::default() }
+    }
+
+    /// Returns the edits that add a unit and its constraints.
+    fn new_unit(&mut self) -> Vec<Edit> {
+        let kinds = [(1, false, 0), (1, false, 0), (2, false, 0), (3, false, 0), (1, true, 0), (2, true, 0)];
+        let promotable = [(1, true, 1), (1, true, 1), (1, true, 2)];
+        let early = self.design.units.len() < 2;
+        let kinds: &[_] = if self.rng.chance(if early { 350 } else { 80 }) { &promotable } else { &kinds };
+        let (size, is_clone, promoted_max) = *self.rng.pick(kinds);
+        let members: Vec<Primitive> = (0..size).map(|_| self.new_primitive()).collect();
+        let clone = is_clone.then(|| Cloning {
+            max: self.rng.chance(150).then_some((self.design.nodes - 1).max(promoted_max)),
+            promoted_max,
+            notify: self.rng.chance(300),
+            interleave: self.rng.chance(600),
+            ordered: self.rng.chance(100),
+        });
+        let prefix = match (is_clone, size) {
+            (true, _) => "c",
+            (false, 1) => "p",
+            (false, _) => "g",
+        };
+        let unit = Unit { name: format!("{prefix}{}", self.names), members, clone, ..Unit::default() };
+        let mut constraints = Vec::new();
+        if self.rng.chance(500) {
+            constraints.push(self.location(&unit));
+        }
+        for chance in [850, 250] {
+            if !self.design.units.is_empty() && self.rng.chance(chance) {
+                let earlier = self.unit();
+                constraints.extend(self.relation(&earlier, &unit, chance == 850));
+            }
+        }
+        [Edit::AddUnit(unit)].into_iter().chain(constraints.into_iter().map(Edit::AddConstraint)).collect()
+    }
+
+    fn location(&mut self, unit: &Unit) -> Constraint {
+        let score = *self.rng.pick(&[Score::Never, Score::Finite(50), Score::Finite(200), Score::Finite(200)]);
+        Constraint::Location(unit.name.clone(), score, self.node())
+    }
+
+    /// Returns a colocation, an order or both. A unit has at most one mandatory colocation, so none contradict each other.
+    fn relation(&mut self, first: &Unit, then: &Unit, may_colocate: bool) -> Vec<Constraint> {
+        let is_promoted = first.promoted_max() > 0 && then.clone.is_none() && self.rng.chance(850);
+        let target =
+            Target { unit: first.name.clone(), role: if is_promoted { Role::Promoted } else { Role::Started } };
+        let mut constraints = Vec::new();
+        if may_colocate && (first.clone.is_some() || then.clone.is_none()) && self.rng.chance(700) {
+            let score = match self.rng.below(10) {
+                0 if first.clone.is_none() => Score::Never,
+                1 => Score::Finite(100),
+                _ => Score::Always,
+            };
+            constraints.push(Constraint::Colocation(then.name.clone(), score, target.clone()));
+        }
+        if constraints.is_empty() || self.rng.chance(850) {
+            let kind = match self.rng.below(10) {
+                0 | 1 => OrderKind::Optional,
+                2 => OrderKind::StartOnly,
+                _ => OrderKind::Mandatory,
+            };
+            let promotes = then.promoted_max() > 0 && first.clone.is_none() && self.rng.chance(400);
+            let role = if promotes { Role::Promoted } else { Role::Started };
+            constraints.push(Constraint::Order(target, kind, Target { unit: then.name.clone(), role }));
+        }
+        constraints
+    }
+
+    fn crash(&mut self) -> Event {
+        Event::Crash(self.primitive(), self.rng.index(3))
+    }
+
+    /// Returns true, and counts the loss, if another node may be lost.
+    fn may_lose_node(&mut self) -> bool {
+        self.losses += 1;
+        self.losses <= LOSSES_MAX
+    }
+
+    fn push_fault(&mut self, event: Event) {
+        let overlap = self.rng.chance(150).then(|| (self.rng.span(ms(0), ms(1500)), self.crash()));
+        self.episodes.push(Episode { event, overlap });
+    }
+
+    fn push_edit(&mut self, edits: Vec<Edit>) {
+        edits.iter().for_each(|edit| self.design.apply(edit));
+        self.episodes.push(Event::Edit(edits).into());
+    }
+
+    /// Adds an event and the one that reverses it. If `outermost`, another incident may happen between the two.
+    fn incident(&mut self, outermost: bool) {
+        match self.rng.below(if outermost { 22 } else { 14 }) {
+            0..=2 => {
+                let crash = self.crash();
+                self.push_fault(crash);
+            }
+            3 | 4 => {
+                let name = self.primitive();
+                let edit = if self.rng.chance(600) { Edit::Port(name) } else { Edit::Level(name) };
+                self.push_edit(vec![edit]);
+            }
+            5 | 6 => {
+                let edit = self.cosmetic_edit();
+                self.push_edit(vec![edit]);
+            }
+            7..=9 => {
+                let edits = self.structural_edit();
+                self.push_edit(edits);
+            }
+            10 => {
+                let node = self.node();
+                self.push_fault(Event::RestartDaemon(node));
+            }
+            11 | 12 => self.outage(),
+            13 | 14 => {
+                let node = self.node();
+                let loses_power = self.rng.chance(500) && self.may_lose_node();
+                self.push_fault(if loses_power { Event::PowerOff(node) } else { Event::Stop(node) });
+                self.nested_incident(outermost, 500);
+                self.push_fault(Event::Return);
+            }
+            15 | 16 => {
+                let (name, instance) = (self.primitive(), self.rng.index(3));
+                let everywhere = self.rng.chance(300);
+                self.push_fault(if everywhere {
+                    Event::BreakEverywhere(name)
+                } else {
+                    Event::BreakHere(name, instance)
+                });
+                self.nested_incident(true, 200);
+                self.push_fault(Event::Repair);
+            }
+            17 | 18 => self.disable(),
+            _ => self.unmanage(),
+        }
+    }
+
+    fn nested_incident(&mut self, allowed: bool, permille: u64) {
+        if allowed && self.rng.chance(permille) {
+            self.incident(false);
+        }
+    }
+
+    fn outage(&mut self) {
+        let node = self.node();
+        let outage = match self.rng.below(5) {
+            0 if self.may_lose_node() => Outage::PowerFailure,
+            1 | 2 if self.design.nodes > 2 && self.may_lose_node() => Outage::LostMajority(node),
+            3 if self.may_lose_node() => Outage::Partition(node),
+            _ => Outage::Shutdown(node, *self.rng.pick(&[ms(0), ms(200), ms(3000)])),
+        };
+        self.episodes.push(Event::Outage(outage).into());
+    }
+
+    /// Returns an edit that must not stop anything.
+    fn cosmetic_edit(&mut self) -> Edit {
+        let unit = self.unit();
+        match self.rng.below(if unit.clone.is_some() { 6 } else { 3 }) {
+            0 => Edit::Threshold(unit.name),
+            1 => Edit::ReverseParams(self.primitive()),
+            2 => Edit::Interval(self.primitive()),
+            3 => Edit::Notify(unit.name),
+            _ => Edit::Interleave(unit.name),
+        }
+    }
+
+    fn structural_edit(&mut self) -> Vec<Edit> {
+        let unit = self.unit();
+        let index = self.design.units.iter().position(|it| *it == unit).unwrap_or(0);
+        match self.rng.below(9) {
+            0 => vec![Edit::RemoveUnit(unit.name)],
+            1 | 2 if !self.design.constraints.is_empty() => {
+                vec![Edit::RemoveConstraint(self.rng.pick(&self.design.constraints).id())]
+            }
+            3 => vec![Edit::AddConstraint(self.location(&unit))],
+            4 if index > 0 => {
+                let first = self.design.units[self.rng.index(index)].clone();
+                let follows = |it: &Constraint| matches!(it, Constraint::Colocation(name, ..) if *name == unit.name);
+                let may_colocate = !self.design.constraints.iter().any(follows);
+                self.relation(&first, &unit, may_colocate).into_iter().map(Edit::AddConstraint).collect()
+            }
+            5 | 6 if unit.promoted_max() > 0 && unit.clone.is_some_and(|clone| clone.max.is_none()) => {
+                vec![Edit::PromotedMax(unit.name.clone(), 3 - unit.promoted_max())]
+            }
+            5 if unit.members.len() > 1 => {
+                let index = self.rng.index(unit.members.len() + 1);
+                vec![Edit::AddMember(unit.name, index, self.new_primitive())]
+            }
+            6 if unit.members.len() > 2 => vec![Edit::RemoveMember(self.rng.pick(&unit.members).name.clone())],
+            5..=7 if unit.clone.is_some() => {
+                let max = (self.design.nodes - self.rng.index(2)).max(unit.promoted_max());
+                vec![Edit::CloneMax(unit.name, Some(max))]
+            }
+            _ => self.new_unit(),
+        }
+    }
+
+    /// Returns the name of a unit, or of a member of a plain group other than its first.
+    fn unit_or_member(&mut self, unit: &Unit) -> String {
+        if unit.clone.is_none() && unit.members.len() > 1 && self.rng.chance(400) {
+            self.rng.pick(&unit.members[1..]).name.clone()
+        } else {
+            unit.name.clone()
+        }
+    }
+
+    fn disable(&mut self) {
+        let unit = self.unit();
+        let name = self.unit_or_member(&unit);
+        let (begin, end) = match self.rng.below(3) {
+            0 => (Edit::Standby(Some(self.node())), Edit::Standby(None)),
+            _ => (Edit::Set(name.clone(), Flag::Stopped, true), Edit::Set(name, Flag::Stopped, false)),
+        };
+        self.push_edit(vec![begin]);
+        self.nested_incident(true, 300);
+        self.push_edit(vec![end]);
+    }
+
+    /// Suspends management, gives the cluster a reason to act, and resumes management.
+    fn unmanage(&mut self) {
+        let unit = self.unit();
+        let name = self.unit_or_member(&unit);
+        let flag = |flag| (Edit::Set(name.clone(), flag, true), Edit::Set(name.clone(), flag, false));
+        let (begin, end) = match self.rng.below(6) {
+            0..=2 => flag(Flag::Unmanaged),
+            3 => flag(Flag::Maintenance),
+            4 => (Edit::MaintenanceMode(true), Edit::MaintenanceMode(false)),
+            _ => (Edit::NodeMaintenance(Some(self.node())), Edit::NodeMaintenance(None)),
+        };
+        let member = self.rng.pick(&unit.members).name.clone();
+        let mut ends = vec![end];
+        if self.rng.chance(100) {
+            self.push_edit(vec![begin, Edit::Port(member)]);
+        } else {
+            self.push_edit(vec![begin]);
+            match self.rng.below(6) {
+                0 | 1 => self.episodes.push(Event::Crash(member, self.rng.index(3)).into()),
+                2 => self.push_edit(vec![Edit::Port(member)]),
+                3 => {
+                    self.push_edit(vec![Edit::Set(unit.name.clone(), Flag::Stopped, true)]);
+                    ends.push(Edit::Set(unit.name, Flag::Stopped, false));
+                }
+                _ => self.incident(false),
+            }
+        }
+        ends.into_iter().for_each(|end| self.push_edit(vec![end]));
+    }
+}

@@ -1,0 +1,134 @@
+//! The rules that must hold when an agent action begins: limits, orders and management.
+
+use super::edges::Edge;
+use super::{Circumstance, Judge, Kind, Phase, State, Violation};
+use crate::crm::design::{OrderKind, Role};
+use crate::crm::journal::{Action, Instance};
+use crate::layout::ms;
+use std::time::Duration;
+
+/// The longest time from a daemon's decision to its action. The action may wait for a write to disk.
+const LOCAL_DELAY: Duration = ms(50);
+/// The longest time from a failed monitor until the other nodes know about it.
+const REMOTE_DELAY: Duration = ms(250);
+/// The longest time from an edit until every node uses it.
+const EDIT_DELAY: Duration = ms(1000);
+
+impl Judge {
+    pub(super) fn check_action(&mut self, instance: &Instance, action: Action) {
+        let what = format!("{} of {instance}", action.word(instance.role));
+        if let Some(other) = self.busy.get(&(instance.name.clone(), instance.node)) {
+            self.object(Kind::OverlappingActions, format!("{what} begins while its {other} is running"));
+        }
+        let must_vacate = self.down.contains(&instance.node) || self.isolated.contains(&instance.node);
+        if !self.design.is_managed(&instance.name, instance.node) && !(action == Action::Stop && must_vacate) {
+            self.object(Kind::UnmanagedTouched, format!("{what} begins although it is not managed"));
+        }
+        let found = match action {
+            Action::Start => [self.check_limits(instance, &what), self.check_start(instance, &what)],
+            Action::Stop => [self.check_stop(instance, &what), self.check_optional_stop(instance, &what)],
+            Action::Reload => [None, None],
+        };
+        self.violations.extend(found.into_iter().flatten());
+    }
+
+    pub(super) fn check_monitor(&mut self, instance: &Instance) {
+        let (name, node) = (&instance.name, instance.node);
+        let is_applied =
+            self.previous.is_in_maintenance(name, node) || self.now.since(self.activity.began) > EDIT_DELAY;
+        if self.design.is_in_maintenance(name, node) && is_applied {
+            self.object(Kind::UnmanagedTouched, format!("{instance} is monitored although it is in maintenance"));
+        }
+    }
+
+    fn check_limits(&self, instance: &Instance, what: &str) -> Option<Violation> {
+        let is_rival = |it: &Instance| it.name == instance.name && it.role == instance.role && it.node != instance.node;
+        let rivals = self.states.iter().filter(|(it, state)| is_rival(it) && state.is_active());
+        let rivals: Vec<String> = rivals.map(|(it, _)| it.to_string()).collect();
+        let (unit, _) = self.design.primitive(&instance.name)?;
+        let (kind, limit) = match instance.role {
+            Role::Started if unit.clone.is_some() => return None,
+            Role::Started => (Kind::RunsTwice, 1),
+            Role::Promoted => (Kind::TooManyPromoted, unit.promoted_max()),
+        };
+        let text = || format!("{what} begins beside {}", rivals.join(" and "));
+        (rivals.len() >= limit).then(|| Violation::new(self.now, kind, text()))
+    }
+
+    /// Returns true if the daemon on `node` may believe that the predecessor is running.
+    fn may_seem_up(&self, predecessor: &Instance, state: &State, node: usize) -> bool {
+        let delay = if predecessor.node == node { LOCAL_DELAY } else { REMOTE_DELAY };
+        match state.phase {
+            Phase::Up | Phase::Uncertain | Phase::Lost(None) => true,
+            // A failed start was never up.
+            Phase::Lost(Some(known_at)) => state.params.is_some() && self.now < known_at + delay,
+            Phase::Starting | Phase::Stopping => false,
+        }
+    }
+
+    fn check_start(&self, instance: &Instance, what: &str) -> Option<Violation> {
+        let node = instance.node;
+        let is_violated = |edge: &&Edge| {
+            let seems_up = self.predecessors(edge, node).any(|(it, state)| self.may_seem_up(it, state, node));
+            let is_starting = self.predecessors(edge, node).any(|(_, state)| state.phase == Phase::Starting);
+            instance.is(&edge.then) && !seems_up && (edge.kind != OrderKind::Optional || is_starting)
+        };
+        let edge = self.binding.iter().filter(is_violated).min_by_key(|edge| self.crosses_nodes(edge, node))?;
+        let text = format!("{what} begins before {} is {:?} ({:?} order)", edge.first.0, edge.first.1, edge.kind);
+        let crosses = self.activity.is_recovery && self.crosses_nodes(edge, node);
+        Some(Violation::new(self.now, Kind::EarlyStart, text).in_circumstance(Circumstance::CrossNodeRecovery, crosses))
+    }
+
+    /// Returns the mandatory edges of a starting instance whose predecessor is not really running.
+    pub(super) fn edges_without_predecessor(&self, instance: &Instance) -> Vec<(Edge, bool)> {
+        let node = instance.node;
+        let is_broken = |edge: &&Edge| {
+            let runs = self.predecessors(edge, node).any(|(_, it)| matches!(it.phase, Phase::Up | Phase::Uncertain));
+            edge.kind == OrderKind::Mandatory && instance.is(&edge.then) && !runs
+        };
+        let crosses = |edge: &Edge| self.activity.is_recovery && self.crosses_nodes(edge, node);
+        self.binding.iter().filter(is_broken).map(|edge| (edge.clone(), crosses(edge))).collect()
+    }
+
+    fn check_stop(&self, instance: &Instance, what: &str) -> Option<Violation> {
+        // Stopping what is already stopped, or has never come up, takes nothing away.
+        self.states.get(instance).filter(|state| state.is_active() || state.params.is_some())?;
+        let is_isolated = |node: usize| self.isolated.contains(&node);
+        let loses_lease = self.outage.is_some() && is_isolated(instance.node) && self.design.nodes > 2;
+        let mut stranded = Vec::new();
+        for edge in self.binding.iter().filter(|edge| instance.is(&edge.first)) {
+            let dependents = self.stranded_dependents(edge, instance).into_iter();
+            stranded.extend(dependents.filter(|dependent| match edge.kind {
+                // A node without a lease cannot wait for other nodes, nor can they wait for it.
+                _ if dependent.node != instance.node && (is_isolated(instance.node) || is_isolated(dependent.node)) => {
+                    false
+                }
+                OrderKind::Mandatory => true,
+                OrderKind::Optional => loses_lease || self.states[dependent].phase == Phase::Stopping,
+                OrderKind::StartOnly => false,
+            }));
+        }
+        let dependent = stranded.iter().min_by_key(|dependent| dependent.node != instance.node)?;
+        let violation = Violation::new(self.now, Kind::EarlyStop, format!("{what} begins while {dependent} is active"));
+        let crosses = self.activity.is_recovery && dependent.node != instance.node;
+        Some(violation.in_circumstance(Circumstance::CrossNodeRecovery, crosses))
+    }
+
+    /// Objects if the daemon stops an instance and its optional predecessor at the same moment.
+    fn check_optional_stop(&self, instance: &Instance, what: &str) -> Option<Violation> {
+        self.states.get(instance).filter(|state| state.is_active())?;
+        let optional = |edge: &&Edge| edge.kind == OrderKind::Optional && instance.is(&edge.then);
+        let edges: Vec<&Edge> = self.binding.iter().filter(optional).collect();
+        let stop = self.activity.stops.iter().find(|stop| {
+            let is_last = |edge: &&Edge| {
+                stop.instance.is(&edge.first) && !self.stranded_dependents(edge, &stop.instance).is_empty()
+            };
+            stop.at == self.now && stop.instance.node == instance.node && edges.iter().any(is_last)
+        })?;
+        Some(Violation::new(
+            self.now,
+            Kind::EarlyStop,
+            format!("{what} begins together with the stop of {}", stop.instance),
+        ))
+    }
+}

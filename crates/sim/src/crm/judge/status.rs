@@ -1,0 +1,99 @@
+//! The rule that status and health match what is really running.
+
+use super::{Circumstance, Judge, Kind, Phase, Violation};
+use crate::crm::design::{Role, Unit};
+use crate::layout::name as node_name;
+use hearth_control::{GroupView, Status};
+use hearth_types::{Timestamp, plain_name};
+
+impl Judge {
+    pub(super) fn check_status(&self, status: &Status, now: Timestamp) -> Vec<Violation> {
+        let violation = |kind, text: String| Violation::new(now, kind, format!("{} reports {text}", status.local));
+        let mut found: Vec<Violation> = self.status_errors(status).map(|it| violation(Kind::WrongStatus, it)).collect();
+        if self.has_unmanaged() {
+            return found;
+        }
+        let reasons = status.groups.iter().filter_map(|group| self.reason_error(group));
+        found.extend(reasons.map(|text| violation(Kind::WrongReason, text)));
+        let is_failed = status.health == "failed";
+        let text = |fact: &str| format!("health `{}` although {fact}: {}", status.health, status.summary);
+        let down: Vec<&Unit> = self.design.units.iter().filter(|unit| self.is_short(unit)).collect();
+        if down.is_empty() && is_failed {
+            let is_sparse = self.design.units.iter().any(|unit| self.is_sparse(unit));
+            let violation = violation(Kind::WrongHealth, text("every wanted resource is running"));
+            found.push(violation.in_circumstance(Circumstance::SparseClone, is_sparse));
+        }
+        // Disabling a resource also disables what depends on it.
+        let disabled =
+            self.design.units.iter().filter(|it| it.members.iter().any(|it| !self.design.is_enabled(&it.name)));
+        let excused = self.design.connected(disabled.map(|unit| unit.name.as_str()).collect());
+        if let Some(unit) = down.iter().find(|unit| !excused.contains(&unit.name.as_str()) && status.health == "ok") {
+            found.push(violation(Kind::WrongHealth, text(&format!("{} is down", unit.name))));
+        }
+        found
+    }
+
+    /// Returns the managed instances that the status shows as started but are not, and the reverse.
+    fn status_errors(&self, status: &Status) -> impl Iterator<Item = String> {
+        let mut shown = Vec::new();
+        for view in status.resources.iter().filter(|view| view.state == "started") {
+            let (name, is_promoted) = plain_name(&view.id);
+            let node = (0..self.design.nodes).find(|node| view.node.as_deref() == Some(node_name(*node).as_str()));
+            shown.extend(node.map(|node| (name, if is_promoted { Role::Promoted } else { Role::Started }, node)));
+        }
+        let mut errors = Vec::new();
+        for (name, role, node) in &shown {
+            if !self.is_up(name, *role, *node) && !self.design.is_in_maintenance(name, *node) {
+                errors.push(format!("{name} as {role:?} on {}, but it is not", node_name(*node)));
+            }
+        }
+        for (it, _) in self.states.iter().filter(|(_, state)| state.phase == Phase::Up) {
+            if !shown.contains(&(it.name.as_str(), it.role, it.node)) && !self.is_frozen(&it.name) {
+                errors.push(format!("nothing about the running {it}"));
+            }
+        }
+        errors.into_iter()
+    }
+
+    /// Objects to a group that is not started unless its reason is an obstacle that exists.
+    fn reason_error(&self, group: &GroupView) -> Option<String> {
+        let GroupView { id, state, reason, .. } = group;
+        let awaited = reason.split_once(" must run before it").and_then(|(text, _)| text.rsplit(' ').next());
+        let is_wrong = match state.as_str() {
+            "started" => false,
+            "starting" | "stopping" => true,
+            _ => reason.is_empty() || awaited.is_some_and(|group| self.runs_group(group)),
+        };
+        is_wrong.then(|| format!("{id} as {state}: `{reason}`"))
+    }
+
+    /// Returns true if every member of the group with this id in the status is running.
+    fn runs_group(&self, id: &str) -> bool {
+        let (name, is_promoted) = plain_name(id);
+        let Some(unit) = self.design.unit(name) else { return false };
+        let role = if is_promoted { Role::Promoted } else { Role::Started };
+        let is_meant = |node: &usize| id.split_once('@').is_none_or(|(_, it)| it == node_name(*node).as_str());
+        let runs = |node: &usize| unit.members.iter().all(|member| self.is_up(&member.name, role, *node));
+        (0..self.design.nodes).filter(is_meant).filter(runs).count()
+            >= if is_promoted { unit.promoted_max() } else { 1 }
+    }
+
+    /// Returns how many instances of the unit are wanted: for a clone, one per permitted online node up to `clone-max`.
+    fn wanted(&self, unit: &Unit) -> usize {
+        let Some(clone) = unit.clone else { return 1 };
+        let is_permitted =
+            |node: &usize| self.design.permits(&unit.members[0].name, *node) && !self.down.contains(node);
+        (0..self.design.nodes).filter(is_permitted).count().min(clone.max.unwrap_or(usize::MAX)).max(1)
+    }
+
+    /// Returns true if an enabled member has fewer instances, or fewer promoted ones, than are wanted.
+    fn is_short(&self, unit: &Unit) -> bool {
+        let wanted = [(Role::Started, self.wanted(unit)), (Role::Promoted, self.wanted(unit).min(unit.promoted_max()))];
+        let mut enabled = unit.members.iter().filter(|member| self.design.is_enabled(&member.name));
+        enabled.any(|member| wanted.iter().any(|(role, count)| self.nodes_running(&member.name, *role).len() < *count))
+    }
+
+    fn is_sparse(&self, unit: &Unit) -> bool {
+        unit.clone.is_some() && !unit.meta.stopped && self.wanted(unit) < self.design.nodes
+    }
+}

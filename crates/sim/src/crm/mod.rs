@@ -1,0 +1,26 @@
+//! Random crm configurations under faults and live edits.
+//!
+//! A seed draws a [`Plan`]: a [`Design`], which the daemons receive as crm text, and a list of [`Event`]s. Simulated OCF
+//! agents write what they do to a journal. The judge compares that journal with the design. It never uses the daemon's
+//! parser, planner or resource graph.
+
+mod design;
+mod draw;
+mod event;
+mod gaps;
+mod journal;
+mod judge;
+mod parse;
+mod play;
+mod report;
+pub(crate) mod service;
+
+pub use design::{Cloning, Constraint, Design, Meta, OrderKind, Primitive, Role, Score, Target, Unit};
+pub use draw::draw;
+pub use event::{Edit, Episode, Event, Flag, Outage};
+pub use gaps::{KNOWN_GAPS, KnownGap};
+pub(crate) use journal::{Entry, Fact};
+pub use judge::{Kind, Violation};
+pub use parse::CrmFile;
+pub use play::{Outcome, Plan, play};
+pub use report::{report, shrink};

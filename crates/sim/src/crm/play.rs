@@ -1,0 +1,306 @@
+//! Plays a plan on a simulated cluster.
+
+use super::design::{Design, Role};
+use super::event::{Edit, Episode, Event, Outage};
+use super::journal::{Fact, Instance};
+use super::judge::{Judge, Kind, Violation};
+use crate::check::Checkers;
+use crate::layout::{Layout, LinkKind, ms};
+use crate::{Act, Mutant, Rng, World, story};
+use hearth_control::{Request, Status};
+use hearth_types::Timestamp;
+use std::time::Duration;
+
+/// The cluster is at rest when no agent has acted for this long. A crash is noticed after at most 1.2 s, and the
+/// restart that follows waits at most 2 s.
+const QUIET: Duration = ms(3000);
+/// The same while the judge objects to the state.
+const QUIET_WHILE_WRONG: Duration = ms(12_000);
+/// The longest time that an episode may take.
+const EPISODE_MAX: Duration = ms(45_000);
+/// The checkers of `crate::check` that do not assume haresources groups.
+const PROTOCOL_CHECKERS: [&str; 3] = ["agreement", "bounds", "cause"];
+
+/// Everything that a run depends on.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Plan {
+    /// The seed for network delays and the duration of actions.
+    pub seed: u64,
+    /// The first configuration.
+    pub design: Design,
+    /// What happens after the first start.
+    pub episodes: Vec<Episode>,
+    /// True if edits use `hearth configure load`, false if the operator copies the file and reloads each node.
+    pub loads: bool,
+    /// True if the driver repeats monitors by itself, as hearthd does where it can.
+    pub driver_monitors: bool,
+}
+
+/// The result of a run.
+#[derive(Clone, Debug, Default)]
+pub struct Outcome {
+    /// All violations, including known gaps. The run ends after the first episode with another violation.
+    pub violations: Vec<Violation>,
+    /// The events and agent actions, one per line. Empty unless there is a violation outside the known gaps.
+    pub log: String,
+    /// The daemons' events and final status, under the same condition.
+    pub daemon_log: String,
+}
+
+impl Outcome {
+    /// Returns the violations that are not known gaps.
+    pub fn failures(&self) -> impl Iterator<Item = &Violation> {
+        self.violations.iter().filter(|violation| violation.known_gap().is_none())
+    }
+}
+
+/// Plays the plan. A panic of the daemon counts as a violation.
+pub fn play(plan: &Plan, mutant: Option<Mutant>) -> Outcome {
+    std::panic::catch_unwind(|| Player::new(plan, mutant).run()).unwrap_or_else(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
+        let violation = Violation::new(Timestamp::ZERO, Kind::Protocol, format!("panic: {}", text.unwrap_or("")));
+        Outcome { violations: vec![violation], ..Outcome::default() }
+    })
+}
+
+struct Player<'a> {
+    plan: &'a Plan,
+    world: World,
+    design: Design,
+    judge: Judge,
+    rng: Rng,
+    /// The number of journal entries that the judge has read.
+    judged: usize,
+    /// The time of the last event or agent action.
+    active_at: Timestamp,
+}
+
+impl Player<'_> {
+    fn new(plan: &Plan, mutant: Option<Mutant>) -> Player<'_> {
+        let mut layout = Layout::new(plan.design.nodes);
+        // Heartbeats dominate the cost of a run, so there are few of them.
+        layout.links = vec![LinkKind::Network];
+        let timing = &mut layout.timing;
+        (timing.keepalive, timing.warntime, timing.deadtime, timing.initdead) = (ms(200), ms(500), ms(1000), ms(2000));
+        (layout.stonith, layout.watches) = (true, plan.driver_monitors);
+        layout.add_crm(&plan.design.misread(mutant).text());
+        let mut world = World::new(layout, plan.seed, mutant);
+        world.checkers = Checkers::only(&PROTOCOL_CHECKERS);
+        world.site.journal = Some(Vec::new());
+        let (design, rng) = (plan.design.clone(), Rng::new(plan.seed, "crm player"));
+        Player { plan, world, judge: Judge::new(design.clone()), design, rng, judged: 0, active_at: Timestamp::ZERO }
+    }
+
+    fn run(mut self) -> Outcome {
+        let mut episodes = vec![Episode::from(Event::Return)];
+        for episode in &self.plan.episodes {
+            episodes.push(episode.clone());
+            episodes.extend(matches!(episode.event, Event::Outage(_)).then(|| Event::Return.into()));
+        }
+        let mut outcome = Outcome::default();
+        for episode in &episodes {
+            self.perform(&episode.event);
+            if let Some((delay, event)) = &episode.overlap {
+                self.wait(*delay);
+                self.perform(event);
+            }
+            outcome.violations.extend(self.settle());
+            if outcome.failures().next().is_some() {
+                outcome.log = self.log();
+                let site = &self.world.site;
+                outcome.daemon_log = story::told(site, Timestamp::ZERO, false) + &story::now(site);
+                break;
+            }
+        }
+        outcome
+    }
+
+    /// Lets time pass, and shows the judge what happened.
+    fn wait(&mut self, duration: Duration) {
+        self.world.run(duration);
+        let journal = self.world.site.journal.as_deref().unwrap_or_default();
+        for entry in &journal[self.judged..] {
+            self.judge.read(entry);
+            if !matches!(entry.fact, Fact::Monitored(_) | Fact::FoundStopped(_)) {
+                self.active_at = entry.at;
+            }
+        }
+        self.judged = journal.len();
+    }
+
+    /// Waits until no agent has acted for `quiet`. Returns false if that does not happen before `deadline`.
+    fn wait_for_rest(&mut self, quiet: Duration, deadline: Timestamp) -> bool {
+        self.wait(Duration::ZERO);
+        while self.world.site.now < (self.active_at + quiet).min(deadline) {
+            self.wait((self.active_at + quiet).since(self.world.site.now));
+        }
+        self.world.site.now >= self.active_at + quiet
+    }
+
+    /// Ends an episode and returns its violations.
+    fn settle(&mut self) -> Vec<Violation> {
+        let deadline = self.world.site.now + EPISODE_MAX;
+        let mut rests = self.wait_for_rest(QUIET, deadline);
+        let mut found = self.judge_state();
+        if rests && found.iter().any(|violation| violation.known_gap().is_none()) {
+            rests = self.wait_for_rest(QUIET_WHILE_WRONG, deadline);
+            found = self.judge_state();
+        }
+        if !rests {
+            let text = format!("agents are still acting after {EPISODE_MAX:?}");
+            found = vec![Violation::new(self.world.site.now, Kind::Restless, text)];
+        }
+        let mut violations = self.judge.end_episode();
+        violations.extend(found);
+        let complaints = self.world.complaints.drain(..);
+        violations
+            .extend(complaints.map(|it| Violation::new(it.at, Kind::Protocol, format!("{}: {}", it.checker, it.text))));
+        violations
+    }
+
+    fn judge_state(&self) -> Vec<Violation> {
+        let site = &self.world.site;
+        let statuses: Vec<Status> = site.nodes().filter_map(|node| site.status(node)).collect();
+        self.judge.at_rest(site.now, &statuses)
+    }
+
+    fn running_daemons(&self) -> Vec<usize> {
+        self.world.site.nodes().filter(|node| self.world.site.machines[*node].awake()).collect()
+    }
+
+    fn perform(&mut self, event: &Event) {
+        self.wait(Duration::ZERO);
+        let nodes = self.world.site.nodes();
+        let all_run = self.running_daemons().len() == nodes.len();
+        let applies = match event {
+            Event::Outage(Outage::Shutdown(..)) => true,
+            Event::PowerOff(_) | Event::Stop(_) | Event::RestartDaemon(_) | Event::Outage(_) => all_run,
+            _ => true,
+        };
+        if !applies {
+            return;
+        }
+        self.active_at = self.world.site.now;
+        self.judge.announce(self.world.site.now, event);
+        match event {
+            Event::Crash(name, choice) => _ = self.crash(name, *choice),
+            Event::BreakHere(name, choice) => {
+                let node = self.crash(name, *choice);
+                self.break_start(name, node);
+            }
+            Event::BreakEverywhere(name) => {
+                self.crash(name, 0);
+                self.break_start(name, nodes);
+            }
+            Event::Repair => {
+                self.world.site.machines.iter_mut().for_each(|machine| machine.agents.unstartable.clear());
+                let node = *self.rng.pick(&self.running_daemons());
+                self.world.act(&Act::Clear(node));
+            }
+            Event::PowerOff(node) => self.world.act(&Act::PowerOff(*node)),
+            Event::Stop(node) => self.world.act(&Act::Stop(*node)),
+            Event::RestartDaemon(node) => {
+                self.world.act(&Act::Kill(*node));
+                self.wait(ms(50));
+                self.world.act(&Act::Start(*node));
+            }
+            Event::Outage(outage) => self.cause_outage(*outage),
+            Event::Return => {
+                self.world.act(&Act::Heal);
+                let stagger = *self.rng.pick(&[ms(0), ms(0), ms(400)]);
+                for node in nodes {
+                    if !self.world.site.machines[node].awake() {
+                        self.world.act(&Act::Start(node));
+                        let pause = self.rng.span(ms(0), stagger);
+                        self.wait(pause);
+                    }
+                }
+            }
+            Event::Edit(edits) => self.edit(edits),
+        }
+    }
+
+    fn cause_outage(&mut self, outage: Outage) {
+        let nodes = self.world.site.nodes();
+        match outage {
+            Outage::PowerFailure => nodes.for_each(|node| self.world.act(&Act::PowerOff(node))),
+            Outage::LostMajority(survivor) => {
+                nodes.filter(|node| *node != survivor).for_each(|node| self.world.act(&Act::PowerOff(node)));
+            }
+            Outage::Partition(node) => self.world.act(&Act::Split(vec![node])),
+            Outage::Shutdown(first, pause) => {
+                for offset in nodes.clone() {
+                    self.world.act(&Act::Stop((first + offset) % nodes.len()));
+                    self.active_at = self.world.site.now;
+                    self.wait(pause);
+                }
+            }
+        }
+    }
+
+    /// Kills an instance on which no action is running, and returns its node.
+    fn crash(&mut self, name: &str, choice: usize) -> Option<usize> {
+        let machines = &self.world.site.machines;
+        let service = |node: &usize| machines[*node].kernel.services.get(name);
+        let mut nodes: Vec<usize> = self.world.site.nodes().filter(|node| service(node).is_some()).collect();
+        nodes.retain(|node| !self.judge.is_busy(name, *node));
+        nodes.sort_by_key(|node| service(node).is_some_and(|service| !service.promoted));
+        let node = *nodes.get(choice % nodes.len().max(1))?;
+        self.world.site.machines[node].kernel.services.remove(name);
+        self.world.log(Fact::Crashed(Instance { name: name.to_owned(), role: Role::Started, node }));
+        Some(node)
+    }
+
+    fn break_start(&mut self, name: &str, nodes: impl IntoIterator<Item = usize>) {
+        for node in nodes {
+            self.world.tell(format!("{name} can no longer start on {}", self.world.site.name(node)));
+            self.world.site.machines[node].agents.unstartable.insert(name.to_owned());
+            self.judge.mark_unstartable(name, node);
+        }
+    }
+
+    fn edit(&mut self, edits: &[Edit]) {
+        let old = self.design.text();
+        edits.iter().for_each(|edit| self.design.apply(edit));
+        let new = self.design.text();
+        for (sign, text, other) in [('-', &old, &new), ('+', &new, &old)] {
+            for line in text.lines().filter(|line| other.lines().all(|it| it != *line)) {
+                self.world.tell(format!("edit {sign} {line}"));
+            }
+        }
+        self.judge.reconfigure(self.design.clone());
+        let text = self.design.misread(self.world.site.mutant).text();
+        let layout = &mut self.world.site.layout;
+        let current = layout.crm.last().map_or(0, |file| hearth_config::crm_digest(&file.text));
+        if current == hearth_config::crm_digest(&text) {
+            return;
+        }
+        let variant = layout.add_crm(&text);
+        let daemons = self.running_daemons();
+        let mut first = *self.rng.pick(&daemons);
+        if self.plan.loads {
+            self.world.tell(format!("configure load on {}", self.world.site.name(first)));
+            self.world.request(first, Request::Rewrite { before: current, text });
+            return;
+        }
+        if daemons.len() < self.design.nodes {
+            // While a node is away, the DC places resources that its own file lacks. The manual says to reload the DC first.
+            let dc = self.world.site.status(first).and_then(|status| status.dc);
+            first = dc.and_then(|name| self.world.site.layout.node(&name)).unwrap_or(first);
+        }
+        for offset in self.world.site.nodes() {
+            self.world.act(&Act::Reload((first + offset) % self.design.nodes, variant));
+            let pause = self.rng.span(ms(0), ms(100));
+            self.wait(pause);
+        }
+    }
+
+    fn log(&self) -> String {
+        let site = &self.world.site;
+        let events = site.story.iter().map(|(at, text)| (*at, format!("==== {text}")));
+        let actions = site.journal.iter().flatten().filter_map(|entry| Some((entry.at, entry.fact.text()?)));
+        let mut lines: Vec<(Timestamp, String)> = events.chain(actions).collect();
+        lines.sort_by_key(|(at, _)| *at);
+        lines.iter().map(|(at, text)| format!("{at} {text}\n")).collect()
+    }
+}

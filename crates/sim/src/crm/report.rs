@@ -1,0 +1,56 @@
+//! Shrinks a failing plan and describes it.
+
+use super::event::{Edit, Event};
+use super::judge::Kind;
+use super::play::{Outcome, Plan, play};
+
+/// The most runs that shrinking may take.
+const RUNS_MAX: usize = 120;
+
+/// Returns the smallest plan found that still fails with this kind of violation.
+pub fn shrink(plan: &Plan, kind: Kind) -> Plan {
+    let mut best = plan.clone();
+    let (mut index, mut improved) = (0, false);
+    for _ in 0..RUNS_MAX {
+        match reductions(&best).into_iter().nth(index) {
+            Some(smaller) if play(&smaller, None).failures().any(|it| it.kind == kind) => {
+                (best, improved) = (smaller, true);
+            }
+            Some(_) => index += 1,
+            None if improved => (index, improved) = (0, false),
+            None => break,
+        }
+    }
+    best
+}
+
+/// Returns every plan that has one episode, overlapping fault, unit, member or constraint less.
+fn reductions(plan: &Plan) -> Vec<Plan> {
+    let mut all = Vec::new();
+    let mut add = |change: &dyn Fn(&mut Plan)| {
+        let mut smaller = plan.clone();
+        change(&mut smaller);
+        all.extend((smaller != *plan).then_some(smaller));
+    };
+    for index in (0..plan.episodes.len()).rev() {
+        add(&|plan| _ = plan.episodes.remove(index));
+        add(&|plan| plan.episodes[index].overlap = None);
+    }
+    let design = &plan.design;
+    let units = design.units.iter().rev().map(|unit| Edit::RemoveUnit(unit.name.clone()));
+    let members = design.primitives().map(|(_, member)| Edit::RemoveMember(member.name.clone()));
+    let constraints = design.constraints.iter().map(|it| Edit::RemoveConstraint(it.id()));
+    for edit in units.chain(members).chain(constraints) {
+        add(&|plan| plan.design.apply(&edit));
+    }
+    all
+}
+
+/// Describes a failing run: the violations, the configuration, the events and the agent actions.
+pub fn report(plan: &Plan, outcome: &Outcome) -> String {
+    let violations: String = outcome.failures().take(5).map(|it| format!("  {it}\n")).collect();
+    let edits = plan.episodes.iter().any(|it| matches!(it.event, Event::Edit(_)));
+    let note = if edits { " before the edits" } else { "" };
+    let (text, log) = (plan.design.text(), &outcome.log);
+    format!("{violations}\nresources.crm{note}:\n\n{text}\nEvents (====) and agent actions:\n\n{log}")
+}

@@ -1,0 +1,208 @@
+//! Simulated OCF agents. Like real ones, they know one service per primitive and node, whatever id the daemon uses for it.
+
+use super::design::Role;
+use super::journal::{Action, Ending, Entry, Fact, Instance};
+use crate::agent::{Fate, LiveOp};
+use crate::{Mutant, Rng, World};
+use hearth_control::{AttributeOf, Request};
+use hearth_types::{OpAction, OpOutcome, ResourceSpec, plain_name};
+
+/// The agent that can reload the parameter `level`.
+pub(super) const RELOADING_AGENT: &str = "ocf:sim:Reloading";
+/// The agent that has no reloadable parameter.
+pub(super) const RESTARTING_AGENT: &str = "ocf:sim:Restarting";
+
+/// The OCF exit code for an action that is not implemented.
+const UNIMPLEMENTED: i32 = 3;
+
+/// The parameters of a service.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Params {
+    pub(super) port: u32,
+    pub(super) level: u32,
+}
+
+impl Params {
+    fn of(spec: &ResourceSpec) -> Params {
+        let value = |prefix: &str| spec.args.iter().find_map(|arg| arg.strip_prefix(prefix)?.parse().ok());
+        Params { port: value("port=").unwrap_or(u32::MAX), level: value("level=").unwrap_or(u32::MAX) }
+    }
+}
+
+/// A running service.
+#[derive(Clone, Copy, Debug)]
+pub struct Service {
+    params: Params,
+    pub(super) promoted: bool,
+}
+
+/// Returns true if one of these agents manages the resource.
+pub fn is_service(spec: &ResourceSpec) -> bool {
+    spec.agent.starts_with("ocf:sim:")
+}
+
+fn instance(node: usize, spec: &ResourceSpec) -> Instance {
+    let role = if spec.is_right() { Role::Promoted } else { Role::Started };
+    Instance { name: plain_name(spec.id.as_str()).0.to_owned(), role, node }
+}
+
+/// Returns the action that the agent is called with, or `None` if the operation changes nothing.
+fn action(op: &LiveOp) -> Option<Action> {
+    match op.action {
+        OpAction::Start if op.fate != Fate::Late => Some(Action::Start),
+        OpAction::Stop => Some(Action::Stop),
+        OpAction::Reload if op.spec.agent == RELOADING_AGENT && op.options.changed.iter().all(|it| it == "level") => {
+            Some(Action::Reload)
+        }
+        _ => None,
+    }
+}
+
+fn failed(code: Option<i32>, message: &str) -> OpOutcome {
+    OpOutcome::Failed { code, message: message.to_owned() }
+}
+
+impl World {
+    /// Appends a fact to the journal, if this world keeps one.
+    pub(crate) fn log(&mut self, fact: Fact) {
+        if let Some(journal) = self.site.journal.as_mut() {
+            journal.push(Entry { at: self.site.now, fact });
+        }
+    }
+
+    /// Returns true if the resource is the clone instance of another node. The agent runner calls no agent for it.
+    fn is_foreign(&self, node: usize, spec: &ResourceSpec) -> bool {
+        spec.is_copy_of_another(self.site.name(node))
+    }
+
+    pub(crate) fn begin_service_op(&mut self, node: usize, op: &LiveOp) {
+        if self.is_foreign(node, &op.spec) {
+            return;
+        }
+        if op.action != OpAction::Notify {
+            // Any other operation ends the monitors that the driver repeats.
+            self.site.watched.remove(&(node, op.spec.id.clone()));
+        }
+        if let Some(action) = action(op) {
+            self.log(Fact::Began(instance(node, &op.spec), action));
+        } else if op.action == OpAction::Monitor {
+            self.log(Fact::Monitored(instance(node, &op.spec)));
+        }
+    }
+
+    /// Applies the effect of an operation and returns its outcome.
+    pub(crate) fn end_service_op(&mut self, node: usize, op: &LiveOp) -> OpOutcome {
+        if self.is_foreign(node, &op.spec) {
+            return match op.action {
+                OpAction::Probe | OpAction::Monitor => OpOutcome::NotRunning,
+                OpAction::Stop | OpAction::Notify => OpOutcome::Ok,
+                _ => failed(None, "this is the instance of another node"),
+            };
+        }
+        let instance = instance(node, &op.spec);
+        let Some(action) = action(op) else {
+            return match op.action {
+                _ if op.cancelled => OpOutcome::Cancelled,
+                OpAction::Start => failed(None, "the lease has expired"),
+                OpAction::Reload => failed(Some(UNIMPLEMENTED), "the changed parameters are not reloadable"),
+                OpAction::Probe | OpAction::Monitor => self.check_service(node, op.action, &op.spec),
+                _ => OpOutcome::Ok,
+            };
+        };
+        let (wanted, lies) = (Params::of(&op.spec), self.site.mutant == Some(Mutant::StopLies));
+        let machine = &mut self.site.machines[node];
+        let is_broken = machine.agents.unstartable.contains(&instance.name);
+        let services = &mut machine.kernel.services;
+        let ending = match (action, instance.role, services.get_mut(&instance.name)) {
+            _ if op.cancelled => Ending::Cancelled,
+            (Action::Start, Role::Started, Some(service)) => Ending::Succeeded(service.params),
+            (Action::Start, Role::Started, None) if !is_broken => {
+                services.insert(instance.name.clone(), Service { params: wanted, promoted: false });
+                Ending::Succeeded(wanted)
+            }
+            (Action::Stop, Role::Started, _) if lies => Ending::Failed,
+            (Action::Stop, Role::Started, _) | (Action::Stop, Role::Promoted, None) => {
+                services.remove(&instance.name);
+                Ending::Succeeded(wanted)
+            }
+            (Action::Start | Action::Stop, Role::Promoted, Some(service)) => {
+                service.promoted = action == Action::Start;
+                Ending::Succeeded(service.params)
+            }
+            (Action::Reload, _, Some(service)) => {
+                service.params.level = wanted.level;
+                Ending::Succeeded(service.params)
+            }
+            (Action::Start | Action::Reload, _, None) => Ending::Failed,
+        };
+        self.log(Fact::Ended(instance, action, ending));
+        self.set_promotion_score(node, &op.spec);
+        match ending {
+            Ending::Cancelled => OpOutcome::Cancelled,
+            Ending::Failed if action != Action::Stop => failed(Some(1), "the service did not come up"),
+            Ending::Succeeded(_) | Ending::Failed => OpOutcome::Ok,
+        }
+    }
+
+    /// Returns what a probe or monitor finds.
+    fn check_service(&mut self, node: usize, action: OpAction, spec: &ResourceSpec) -> OpOutcome {
+        let (instance, machine) = (instance(node, spec), &self.site.machines[node]);
+        let is_left_over = |op: &LiveOp| op.run != machine.run && op.spec.id == spec.id && self::action(op).is_some();
+        if machine.ops.values().any(is_left_over) {
+            return failed(None, "an action of the previous daemon is still running");
+        }
+        let is_false_alarm = self.site.mutant == Some(Mutant::MonitorsFail) && action == OpAction::Monitor;
+        let outcome = match machine.kernel.services.get(&instance.name) {
+            _ if is_false_alarm => return OpOutcome::NotRunning,
+            Some(service) if service.promoted || instance.role == Role::Started => OpOutcome::Ok,
+            Some(_) if action == OpAction::Monitor => failed(None, "the service is running, but is not promoted"),
+            Some(_) | None => OpOutcome::NotRunning,
+        };
+        if outcome != OpOutcome::Ok {
+            self.log(Fact::FoundStopped(instance));
+        }
+        self.set_promotion_score(node, spec);
+        outcome
+    }
+
+    /// Runs a check that the driver repeats by itself. Returns true if the instance is running.
+    pub(crate) fn watch_service(&mut self, node: usize, action: OpAction, spec: &ResourceSpec) -> bool {
+        if self.is_foreign(node, spec) {
+            return false;
+        }
+        let instance = instance(node, spec);
+        let service = self.site.machines[node].kernel.services.get(&instance.name);
+        let runs = service.is_some_and(|service| service.promoted || instance.role == Role::Started);
+        if action == OpAction::Monitor {
+            self.log(Fact::Monitored(instance));
+        }
+        self.set_promotion_score(node, spec);
+        runs
+    }
+
+    /// Calls `crm_master` as an agent does after every action: a running instance has a score, a stopped one has none.
+    fn set_promotion_score(&mut self, node: usize, spec: &ResourceSpec) {
+        let Instance { name, .. } = instance(node, spec);
+        let machine = &mut self.site.machines[node];
+        if !spec.args.iter().any(|arg| arg == "CRM_meta_promotable=true") {
+            return;
+        }
+        let runs = machine.kernel.services.contains_key(&name);
+        let scored = &mut machine.agents.scored;
+        let was_scored = if runs { !scored.insert(name.clone()) } else { scored.remove(&name) };
+        if !runs && !was_scored {
+            return;
+        }
+        // The scores of one primitive differ from node to node, and are the same in every run.
+        let rank = (node + Rng::new(0, &name).index(5)) % 5;
+        let value = runs.then(|| (1000 * (1 + rank)).to_string());
+        // Most calls repeat the agreed value. Skipping those makes a run cheaper.
+        let record = machine.controller.as_ref().and_then(|controller| controller.record());
+        let agreed = record.and_then(|record| record.promotion_score(&name, &self.site.layout.names[node]));
+        if was_scored && runs && agreed == value.as_deref() {
+            return;
+        }
+        let of = AttributeOf::Run { node: self.site.name(node).to_owned() };
+        self.request(node, Request::Attribute { of, name: format!("master-{name}"), value, delay_ms: 0 });
+    }
+}

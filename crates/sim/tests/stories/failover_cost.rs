@@ -1,0 +1,83 @@
+//! What the failover of a plain pair costs in log entries, messages and writes to disk.
+
+use crate::by_file::cluster;
+use hearth_control::{AttributeOf, Request};
+use hearth_controller::Output;
+use hearth_sim::layout::{Layout, address, group, ms, script};
+use hearth_sim::{Act, World};
+use hearth_wire::Message;
+
+/// The costs are summed over this many seeds, because timing decides which writes are merged.
+const SEEDS: u64 = 8;
+
+const CRM: &str = "primitive vip IPaddr2 params ip=10.0.0.50 cidr_netmask=24 nic=eth0\n\
+    primitive web Dummy\ngroup site vip web\n";
+
+/// Log entries, messages other than heartbeats, and writes to disk.
+type Cost = [u64; 3];
+
+/// A name, a pair, what happens to its active node, and the cost in release 9363d7e.
+type Case = (&'static str, fn(u64) -> World, fn(usize) -> Act, Cost);
+
+const CASES: [Case; 6] = [
+    ("haresources, power loss", haresources_pair, Act::PowerOff, [0, 0, 0]),
+    ("haresources, standby", haresources_pair, Act::Standby, [0, 0, 0]),
+    ("haresources, stop", haresources_pair, Act::Stop, [0, 0, 0]),
+    ("crm, power loss", crm_pair, Act::PowerOff, [0, 0, 0]),
+    ("crm, standby", crm_pair, Act::Standby, [0, 0, 0]),
+    ("crm, stop", crm_pair, Act::Stop, [0, 0, 0]),
+];
+
+fn haresources_pair(seed: u64) -> World {
+    let mut layout = Layout::new(2);
+    layout.variants = vec![vec![group(&["a"], vec![address("10.0.0.50"), script("web")])]];
+    World::settled(layout, seed, None)
+}
+
+fn crm_pair(seed: u64) -> World {
+    cluster(CRM, 2, seed, None)
+}
+
+/// Returns the cost of the three seconds after the fault. `extra` runs on the standby at the moment of the fault.
+fn measure((name, pair, fault, _): Case, extra: fn(&mut World, usize)) -> Cost {
+    let mut cost = Cost::default();
+    for seed in 0..SEEDS {
+        let mut world = pair(seed);
+        let active = world.site.running_on(&"web".into())[0];
+        let applied = |world: &World| world.site.status(1 - active).expect("the standby is running").applied;
+        let before = applied(&world);
+        world.ordered = Some(Vec::new());
+        world.act(&fault(active));
+        extra(&mut world, 1 - active);
+        world.run(ms(3000));
+        assert_eq!(world.site.running_on(&"web".into()), [1 - active], "{name}, seed {seed}");
+        cost[0] += applied(&world) - before;
+        for (_, _, output) in world.ordered.iter().flatten() {
+            match output {
+                Output::Send { message: Message::Heartbeat(_), .. } => {}
+                Output::Send { .. } => cost[1] += 1,
+                Output::Persist { .. } => cost[2] += 1,
+                _ => {}
+            }
+        }
+    }
+    cost
+}
+
+/// Harm: support for constraints and clones slows down the failover of a pair that uses neither.
+#[test]
+fn the_failover_of_a_plain_pair_costs_no_more_than_in_the_last_release() {
+    let costs = CASES.map(|case| (case.0, measure(case, |_, _| {}), case.3));
+    let too_high = |(_, cost, limit): &(&str, Cost, Cost)| cost.iter().zip(limit).any(|(cost, limit)| cost > limit);
+    assert!(!costs.iter().any(too_high), "case, cost and limit: {costs:?}");
+}
+
+#[test]
+fn one_more_log_entry_per_failover_exceeds_every_limit() {
+    let case = CASES[1];
+    let cost = measure(case, |world, node| {
+        let of = AttributeOf::Run { node: world.site.name(node).to_owned() };
+        world.request(node, Request::Attribute { of, name: "extra".into(), value: Some("1".into()), delay_ms: 0 });
+    });
+    assert!(cost.iter().zip(case.3).all(|(cost, limit)| *cost > limit), "{cost:?} against {:?}", case.3);
+}
