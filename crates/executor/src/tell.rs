@@ -7,7 +7,7 @@ use hearth_graph::Action;
 use hearth_types::{OnStopFail, OpAction, ResourceId, ResourceSpec, Timestamp};
 
 use crate::blocker::Wait;
-use crate::local::{ANNOUNCE_PERIOD, EARLY_PERIOD, EARLY_ROUNDS, Local, Running, State};
+use crate::local::{ANNOUNCE_PERIOD, EARLY_PERIOD, EARLY_ROUNDS, Local, Running, State, Why};
 use crate::migration::Half;
 use crate::outbox::admitted;
 use crate::settle::Hindrance;
@@ -167,6 +167,14 @@ impl Executor {
                         Some(_) => ReportKind::Started,
                         None => ReportKind::Running,
                     }
+                }
+                // The instance of a failed promoted role has no report of its own, and its stop may wait for a long time.
+                State::Dirty(Why::Failed)
+                    if it.is_stalled
+                        && newest.is_none()
+                        && record.states.get(&(id.clone(), self.local.clone())) == Some(&ResourceState::Started) =>
+                {
+                    ReportKind::ProbeFailed { code: None, message: "it has failed, and cannot be stopped yet".into() }
                 }
                 // It was said to another record, which does not count any more: this one must know it before it trusts us.
                 _ if flag.is_none() && (it.holds() || it.doing(OpAction::Start)) && record.spec(id).is_some() => {

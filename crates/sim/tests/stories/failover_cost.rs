@@ -20,12 +20,12 @@ type Cost = [u64; 3];
 type Case = (&'static str, fn(u64) -> World, fn(usize) -> Act, Cost);
 
 const CASES: [Case; 6] = [
-    ("haresources, power loss", haresources_pair, Act::PowerOff, [0, 0, 0]),
-    ("haresources, standby", haresources_pair, Act::Standby, [0, 0, 0]),
-    ("haresources, stop", haresources_pair, Act::Stop, [0, 0, 0]),
-    ("crm, power loss", crm_pair, Act::PowerOff, [0, 0, 0]),
-    ("crm, standby", crm_pair, Act::Standby, [0, 0, 0]),
-    ("crm, stop", crm_pair, Act::Stop, [0, 0, 0]),
+    ("haresources, power loss", haresources_pair, Act::PowerOff, [40, 0, 48]),
+    ("haresources, standby", haresources_pair, Act::Standby, [56, 706, 224]),
+    ("haresources, stop", haresources_pair, Act::Stop, [64, 446, 195]),
+    ("crm, power loss", crm_pair, Act::PowerOff, [48, 0, 56]),
+    ("crm, standby", crm_pair, Act::Standby, [56, 706, 224]),
+    ("crm, stop", crm_pair, Act::Stop, [64, 446, 195]),
 ];
 
 fn haresources_pair(seed: u64) -> World {
