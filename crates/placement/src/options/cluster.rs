@@ -19,7 +19,7 @@ const NO_HEALTH: &str = "Hearth has no node health strategy";
 const TAKE_TURNS: &str = "two nodes that could fence each other take turns";
 
 pub(super) static PROPERTIES: &[OptionRow] = &[
-    obeyed(Property, &["maintenance-mode"], Boolean, "sets `maintenance` for all resources of the file")
+    obeyed(Property, &["maintenance-mode"], Boolean, "sets `maintenance` for all resources, and suspends fencing")
         .property(|model, value| model.properties.maintenance = boolean(value))
         .strict(),
     obeyed(Property, &["stop-all-resources"], Boolean, "stops all resources of the file")
@@ -139,7 +139,7 @@ pub(super) static PROPERTIES: &[OptionRow] = &[
 
 pub(super) static NODES: &[OptionRow] = &[
     obeyed(Node, &["standby"], Boolean, "no resource of the file runs on the node"),
-    obeyed(Node, &["maintenance"], Boolean, "sets `maintenance` for the file's resources on the node"),
+    obeyed(Node, &["maintenance"], Boolean, "sets `maintenance` for all resources on the node"),
     harmless(Node, &["terminate", "shutdown"], Is(false), DEFAULT),
     refused(Node, &["terminate", "shutdown"], Any, "remove it: the file cannot fence or shut down a node"),
     harmless(Node, &["resource-discovery-enabled"], Any, "it only applies to remote nodes"),
