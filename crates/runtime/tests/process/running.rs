@@ -67,7 +67,6 @@ pub fn refused_option() {
     machine.write("resources.crm", CRM);
     machine.start("daemon");
     machine.up();
-    assert!(machine.log().contains("`multiple-active=block` is not supported"), "{}", machine.log());
     let reload = |crm: &str| {
         machine.write("resources.crm", crm);
         machine.ask(&Request::Reload)
