@@ -147,7 +147,13 @@ impl Executor {
                     self.take_record(&record);
                 }
             }
-            ExecutorInput::Context(context) => self.context = context,
+            ExecutorInput::Context(context) => {
+                self.context = context;
+                if self.postpone_large_survey() {
+                    self.due = self.first_due();
+                    return;
+                }
+            }
             ExecutorInput::Failing(failing) => {
                 self.failing = failing;
                 self.rouse();

@@ -153,6 +153,14 @@ impl Executor {
         self.index.behind
     }
 
+    /// Leaves the survey of all groups to the next input if it takes more than one, and returns true if so. The controller
+    /// passes several inputs in one turn, and each of them would otherwise cost a full share.
+    pub(crate) fn postpone_large_survey(&mut self) -> bool {
+        let is_large = self.index.groups.len() > LOOKS;
+        self.index.behind |= is_large;
+        is_large
+    }
+
     /// The resource of an operation.
     pub(crate) fn of_operation(&self, op: OpId) -> Option<ResourceId> {
         if self.index.facts.is_some() {
