@@ -93,8 +93,11 @@ impl Agreement {
     /// Says to whom it concerns that this node wants to leave, as long as somebody can take over what runs here.
     pub(crate) fn ask_to_leave(&mut self, cluster: &Cluster, now: Timestamp, shutdown: &mut Shutdown) -> Leaving {
         let has_successor = cluster.has_successor() && !cluster.stays_outside(now, shutdown.since);
-        let repeat = if cluster.is_given_something() { REPEAT_SOON } else { REPEAT };
-        if has_successor && now.since(shutdown.said_at) >= repeat {
+        let is_given_something = cluster.is_given_something();
+        let repeat = if is_given_something { REPEAT_SOON } else { REPEAT };
+        // While all nodes are stopping, a new DC must still learn of this one, or it renews the assignments without end.
+        let dc_must_know = is_given_something && cluster.is_many() && cluster.has_quorum() && !cluster.ledger.is_dc();
+        if (has_successor || dc_must_know) && now.since(shutdown.said_at) >= repeat {
             shutdown.said_at = now;
             if let Some(peer) = cluster.peer().filter(|_| cluster.ledger.is_dc()) {
                 // It decides alone as soon as this node does not vote any more, and must know by then.
