@@ -141,4 +141,6 @@ pub enum Mutant {
     RestartsForMeta,
     /// Every recurring monitor of an OCF agent reports a failure.
     MonitorsFail,
+    /// The status gives no reason for a stopped group.
+    GivesNoReasons,
 }

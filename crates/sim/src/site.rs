@@ -212,7 +212,11 @@ impl Site {
         if let Some(old) = machine.old_status.as_ref().filter(|_| self.mutant == Some(Mutant::StatusStandsStill)) {
             return Some(old.clone());
         }
-        machine.status(self.now)
+        let mut status = machine.status(self.now)?;
+        if self.mutant == Some(Mutant::GivesNoReasons) {
+            status.groups.iter_mut().for_each(|group| group.reason.clear());
+        }
+        Some(status)
     }
 
     /// Whether anything runs, or is set, on two machines.

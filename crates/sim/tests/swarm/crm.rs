@@ -67,7 +67,7 @@ fn every_known_gap_still_occurs() {
 }
 
 /// Each defect, and the violations that it must cause outside the known gaps.
-const MUTANTS: [(Mutant, &[Kind]); 12] = [
+const MUTANTS: [(Mutant, &[Kind]); 13] = [
     (Mutant::StopLies, &[Kind::RunsTwice]),
     (Mutant::PromotesTooMany, &[Kind::TooManyPromoted]),
     (Mutant::StartsTwice, &[Kind::OverlappingActions]),
@@ -79,7 +79,8 @@ const MUTANTS: [(Mutant, &[Kind]); 12] = [
     (Mutant::IgnoresLocations, &[Kind::Misplaced]),
     (Mutant::IgnoresColocations, &[Kind::Misplaced]),
     (Mutant::IgnoresParameters, &[Kind::StaleParameters]),
-    (Mutant::StatusStandsStill, &[Kind::WrongStatus, Kind::WrongHealth, Kind::WrongReason]),
+    (Mutant::StatusStandsStill, &[Kind::WrongStatus, Kind::WrongHealth]),
+    (Mutant::GivesNoReasons, &[Kind::WrongReason]),
 ];
 
 #[test]
