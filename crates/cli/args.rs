@@ -92,7 +92,10 @@ pub(crate) enum Command {
     /// Send a test alert
     #[command(subcommand)]
     Alert(AlertCommand),
-    /// Add or remove a node, or confirm that a lost one is off
+    /// Stop, start or restart a resource, group or clone without editing a file
+    #[command(subcommand)]
+    Resource(ResourceCommand),
+    /// Put a node into standby or back online, add or remove one, or confirm that a lost one is off
     #[command(subcommand)]
     Node(NodeCommand),
     /// Let monitors and recovery rest while you work on something, or end that
@@ -287,7 +290,43 @@ pub(crate) struct AlertTestOptions {
 }
 
 #[derive(Debug, Subcommand)]
+pub(crate) enum ResourceCommand {
+    /// Stop a resource and its dependents, and keep them stopped until `hearth resource start`
+    Stop(ResourceOptions),
+    /// Start a resource that `hearth resource stop` has stopped
+    Start(ResourceOptions),
+    /// Stop a resource and its dependents, and start them again on the same nodes
+    Restart(ResourceOptions),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ResourceOptions {
+    /// Resource, group or clone, or an unambiguous part of its name
+    pub(crate) name: String,
+    #[command(flatten)]
+    pub(crate) wait: WaitOptions,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct NodeStandbyOptions {
+    /// The node [default: this one]
+    pub(crate) node: Option<String>,
+    /// Do it even if no other node is available, so that everything stops
+    #[arg(long)]
+    pub(crate) force: bool,
+    #[command(flatten)]
+    pub(crate) wait: WaitOptions,
+}
+
+#[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
+    /// Move everything off a node and keep it empty, also after a reboot, until `hearth node online`
+    Standby(NodeStandbyOptions),
+    /// End the standby of a node
+    Online {
+        /// The node [default: this one]
+        node: Option<String>,
+    },
     /// Add a node to ha.cf on every node and reload it. Then start hearthd on the new node
     Add(NodeAddOptions),
     /// Shut a node down, remove it from ha.cf on every other node, and reload that

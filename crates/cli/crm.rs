@@ -13,7 +13,7 @@ usage: crm [-w] WORDS...
   configure show [ID]... | edit      resources.crm
   configure load [update] FILE       put a file in its place, on all nodes
   configure primitive | group | clone | ms | location | colocation | order | property WORDS... | delete ID...
-  resource start | stop | move | clear | cleanup | maintenance | locate NAME [NODE]
+  resource start | stop | restart | move | clear | cleanup | maintenance | locate NAME [NODE]
   node standby | online | maintenance | ready | fence [NODE]
 This is Hearth answering by another cluster's name: each runs the command of Hearth that does it. All else is answered with
 what to type instead.
@@ -89,9 +89,10 @@ fn ours(program: &str, words: &[&str]) -> Option<Vec<String>> {
             };
             put(&["configure", "role", name, role])
         }
-        ["node", "standby"] => put(&["move", "--from", ""]),
-        ["node", "standby", node] => put(&["move", "--from", node]),
-        ["node", "online"] | ["node", "online", _] => put(&["clear"]),
+        ["resource", "restart", name] => put(&["resource", "restart", name]),
+        // As in crmsh, the last available node can be put into standby too.
+        ["node", "standby", ref node @ ..] => put(&[&["node", "standby", "--force"][..], node].concat()),
+        ["node", "online", ..] => put(words),
         ["node", "maintenance", node] => put(&["maintenance", "on", node]),
         ["node", "ready", node] => put(&["maintenance", "off", node]),
         ["node", "show" | "status" | "list"] => put(&["status"]),
@@ -182,8 +183,9 @@ mod tests {
             ("crm resource stop web", "configure role web Stopped"),
             ("crm resource cleanup web", "clear web"),
             ("crm resource maintenance web off", "maintenance off web"),
-            ("crm node standby h1", "move --from h1"),
-            ("crm node online h1", "clear"),
+            ("crm node standby h1", "node standby --force h1"),
+            ("crm node online h1", "node online h1"),
+            ("crm resource restart web", "resource restart web"),
             ("crm configure show web", "configure show web"),
             ("crm configure load update x.crm", "configure load --update x.crm"),
             ("crm configure location l web -inf: h2", "configure add --yes location l web -inf: h2"),

@@ -2,14 +2,14 @@
 
 use crate::args::{
     AlertTestOptions, ConfirmOffOptions, FenceOptions, MaintenanceOptions, MoveOptions, MoveToOptions, NodeAddOptions,
-    NodeRemoveOptions, StopOptions, WaitOptions,
+    NodeRemoveOptions, NodeStandbyOptions, ResourceCommand, StopOptions, WaitOptions,
 };
 use crate::connection::{Connection, Heard, PATIENCE, closed, misplaced, said};
 use crate::lvs::run_folder;
 use crate::page::{Look, clean, write_out};
 use crate::setup::join;
 use crate::trouble::{Exit, Trouble};
-use hearth_control::{BalanceRequest, NodeView, Reply, Request, Which};
+use hearth_control::{BalanceRequest, NodeView, Reply, Request, ResourceAction, Which};
 use hearth_runtime::director::ask_all;
 use std::io::BufRead;
 use std::path::Path;
@@ -33,6 +33,28 @@ pub(crate) fn move_to(socket: &Path, options: MoveToOptions) -> Result<Exit, Tro
 
 pub(crate) fn failback(socket: &Path, options: &WaitOptions) -> Result<Exit, Trouble> {
     order(socket, &Request::Failback { wait: !options.no_wait }, patience(options))
+}
+
+pub(crate) fn node_standby(socket: &Path, options: NodeStandbyOptions) -> Result<Exit, Trouble> {
+    let NodeStandbyOptions { node, force, wait } = options;
+    order(socket, &Request::NodeStandby { node, on: true, force, wait: !wait.no_wait }, patience(&wait))
+}
+
+pub(crate) fn node_online(socket: &Path, node: Option<String>) -> Result<Exit, Trouble> {
+    order(socket, &Request::NodeStandby { node, on: false, force: false, wait: true }, PATIENCE)
+}
+
+pub(crate) fn resource(socket: &Path, command: ResourceCommand) -> Result<Exit, Trouble> {
+    let (action, options) = match command {
+        ResourceCommand::Stop(options) => (ResourceAction::Stop, options),
+        ResourceCommand::Start(options) => (ResourceAction::Start, options),
+        ResourceCommand::Restart(options) => (ResourceAction::Restart, options),
+    };
+    order(
+        socket,
+        &Request::Resource { action, name: options.name, wait: !options.wait.no_wait },
+        patience(&options.wait),
+    )
 }
 
 pub(crate) fn clear(socket: &Path, resource: Option<String>) -> Result<Exit, Trouble> {

@@ -28,7 +28,7 @@ pub(crate) fn run(socket: &Path, options: &WhyOptions, look: &Look) -> Result<Ex
 /// The group that somebody means who names none: the first that does not run, or the only one.
 fn most_urgent(socket: &Path) -> Result<String, Trouble> {
     let groups = crate::status::fetch(socket, PATIENCE)?.groups;
-    match (groups.iter().find(|group| group.state != "started"), &groups[..]) {
+    match (groups.iter().find(|group| group.is_down()), &groups[..]) {
         (Some(group), _) | (None, [group]) => Ok(group.id.clone()),
         (None, []) => Err(Trouble::new(Exit::Error, "no group is configured")),
         (None, [first, ..]) => Err(Trouble::new(Exit::Usage, "every group runs, and none is named")

@@ -4,7 +4,7 @@ groups:
   - name: hearth
     rules:
       - alert: HearthGroupDown
-        expr: hearth_group_running == 0
+        expr: hearth_group_running == 0 unless hearth_group_wanted == 0
         for: 30s
         labels: { severity: critical }
         annotations:

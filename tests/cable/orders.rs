@@ -16,13 +16,13 @@ meta-data) echo '<resource-agent name="logged"><version>1.1</version><parameters
 monitor) echo "$OCF_CHECK_LEVEL" >>"/run/$name.levels"
     [ -e "/run/$name.runs" ] || exit 7; [ ! -e "/run/$name.broken" ]; exit ;;
 esac
-echo "+$1 $name" >>/run/actions
+echo "+$1 $name" >>/run/actions; echo "$(date +%s%N) +$1 $name" >>/run/times
 sleep 0.05
 case $1 in
 start) touch "/run/$name.runs" ;;
 stop) rm -f "/run/$name.runs" "/run/$name.broken" ;;
 esac
-echo "-$1 $name" >>/run/actions
+echo "$(date +%s%N) -$1 $name" >>/run/times; echo "-$1 $name" >>/run/actions
 "#;
 
 const CRM: &str = "\
@@ -35,7 +35,11 @@ order volume-first Mandatory: volume database
 const RESTART: [&str; 4] = ["stop database", "stop volume", "start volume", "start database"];
 
 fn path(bench: &Bench, file: &str) -> PathBuf {
-    PathBuf::from(format!("/proc/{}/root/run/{file}", bench.cluster.lab.machine("a").unwrap().pid()))
+    path_on(bench, "a", file)
+}
+
+fn path_on(bench: &Bench, node: &str, file: &str) -> PathBuf {
+    PathBuf::from(format!("/proc/{}/root/run/{file}", bench.cluster.lab.machine(node).unwrap().pid()))
 }
 
 fn lines(bench: &Bench, file: &str) -> Vec<String> {
@@ -102,4 +106,43 @@ fn an_unmanaged_resource_is_reported_and_not_recovered() {
     expect(&bench, &[]);
     load(&bench, CRM);
     expect(&bench, &["start database"]);
+}
+
+/// Harm: a volume is restarted under the database that uses it from another node.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn restarts_and_commands_keep_the_order_across_nodes() {
+    let text = CRM.replace("colocation together inf: database volume", "location away database inf: b");
+    let bench = Bench::cold(Files { crm: Some(text.clone()), ..Files::default() }, UDP);
+    let mut expected = Vec::new();
+    let mut expect = |actions: &[&str]| {
+        expected.extend(actions.iter().flat_map(|it| [format!("+{it}"), format!("-{it}")]));
+        await_that(&bench, &actions.join(", "), || {
+            let logs =
+                ["a", "b"].map(|node| std::fs::read_to_string(path_on(&bench, node, "times")).unwrap_or_default());
+            let mut lines: Vec<(&str, &str)> =
+                logs.iter().flat_map(|log| log.lines()).filter_map(|it| it.split_once(' ')).collect();
+            lines.sort_unstable();
+            lines.iter().map(|(_, action)| action).eq(&expected)
+        });
+    };
+    start_with(&bench, "logged", AGENT);
+    expect(&RESTART[2..]);
+    bench.wait("a", "the newest protocol is in use", |status| status.wire >= Some(6));
+    std::fs::write(path(&bench, "volume.broken"), "").unwrap();
+    expect(&RESTART);
+    load(&bench, &text.replace("port=1", "port=2"));
+    expect(&RESTART);
+    bench.order("b", &["resource", "restart", "volume"]);
+    expect(&RESTART);
+    bench.order("b", &["resource", "stop", "volume"]);
+    expect(&RESTART[..2]);
+    bench.wait("a", "what was stopped on purpose is no fault", |status| status.health == "ok");
+    bench.order("a", &["resource", "start", "volume"]);
+    expect(&RESTART[2..]);
+    bench.order("b", &["node", "standby", "a"]);
+    expect(&RESTART);
+    assert!(path_on(&bench, "b", "volume.runs").exists());
+    bench.order("a", &["node", "online"]);
+    expect(&RESTART);
 }

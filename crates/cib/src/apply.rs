@@ -58,6 +58,11 @@ impl Record {
             Entry::Assign { group, node, reason } => self.assign(group, node, reason),
             Entry::Migrate { group, node, reason } => self.migrate(group, node, reason),
             Entry::Unassign { group, reason } => self.unassign(group, reason),
+            Entry::Limit { group, from, reason } => self.limit(group, from.as_ref(), reason),
+            Entry::Override { request, change, by } => {
+                self.request(request)?;
+                self.apply_override(change, by)
+            }
             Entry::Report(report) => self.report(report),
             Entry::Move { request, groups, to, away_from, by } => {
                 self.request(request)?;

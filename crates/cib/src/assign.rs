@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use hearth_types::{AssignmentId, GroupId, GroupSpec, NodeName, ResourceId, ResourceSpec};
 
 use crate::record::{Assignment, MemberState, RequestedPlacement};
-use crate::{ClearSubject, Record, Rejection, RequestId, Stage, change};
+use crate::{ClearSubject, OVERRIDES_FROM, Record, Rejection, RequestId, Stage, change};
 
 impl Record {
     /// Why nothing may be assigned to that node, if so (R-TAKE-1, R-TAKE-4, R-LEDGER-6).
@@ -73,7 +73,7 @@ impl Record {
             return Err(Rejection::AssignedElsewhere { group: id.clone(), node: assignment.node.clone() });
         }
         self.check_exclusive(&group, node)?;
-        if !self.assignments.contains_key(id) && self.maintenance_of(id).is_some() {
+        if !self.assignments.contains_key(id) && self.maintenance_of(id).is_some() && !self.is_adoption(&group, node) {
             return Err(Rejection::InMaintenance { group: id.clone() });
         }
         // A fault undid what was asked for: nobody types an order so that the group comes back each time a cable does.
@@ -82,13 +82,19 @@ impl Record {
             self.placements.remove(id);
         }
         let assignment = AssignmentId(self.applied.0);
-        for member in &group.resources {
+        for member in self.included_members(&group) {
             self.may_be_active.insert((member.id.clone(), node.clone()), assignment);
         }
         self.assignments
             .insert(id.clone(), Assignment { node: node.clone(), id: assignment, reason: reason.to_string() });
         self.note(change::moved(id, node, reason));
         Ok(())
+    }
+
+    /// Returns true if assigning a group to a node starts nothing, because all included members are running there.
+    fn is_adoption(&self, group: &GroupSpec, node: &NodeName) -> bool {
+        let runs = |member: &ResourceSpec| self.flag(&member.id, node).is_some() && self.is_started(&member.id, node);
+        self.wire_version >= OVERRIDES_FROM && self.included_members(group).iter().all(runs)
     }
 
     pub(crate) fn unassign(&mut self, id: &GroupId, reason: &str) -> Result<(), Rejection> {

@@ -15,12 +15,15 @@ impl Record {
             || !self.model.is_copy(&old.model)
             || self.node_order != old.node_order
             || self.maintenance != old.maintenance
+            || self.overrides != old.overrides
+            || self.wire_version != old.wire_version
             || !same_nodes
         {
             return None;
         }
         let mut groups: BTreeSet<GroupId> = self.assignments.differing(&old.assignments).into_iter().cloned().collect();
         groups.extend(self.placements.differing(&old.placements).into_iter().cloned());
+        groups.extend(self.limits.differing(&old.limits).into_iter().cloned());
         let states = self.states.differing(&old.states).into_iter().map(|(id, _)| id);
         let failures = self.failures.differing(&old.failures).into_iter().map(|(id, ..)| id);
         groups.extend(states.chain(failures).filter_map(|id| self.group_of(id)));

@@ -24,6 +24,8 @@ impl Record {
         self.carry_wire_checks(&before);
         self.forget_unknown(&before);
         self.carry_maintenance(&before);
+        self.drop_obsolete_limits();
+        self.carry_overrides(&before);
         self.judge_written(digest);
         self.digest = digest;
         self.note(format!("new configuration: {} groups on {} nodes", self.model.groups.len(), self.node_order.len()));

@@ -10,7 +10,7 @@ use hearth_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{Maintenance, MaintenanceSubject, Voter};
+use crate::{Maintenance, MaintenanceSubject, Override, Voter};
 
 /// Number of a request: who took it from a person, in which run, the how-manieth. Applied once (R-LEDGER-9).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -90,6 +90,8 @@ pub enum ReportKind {
         /// What was done, for people.
         message: String,
     },
+    /// It is about to be restarted in place, or is down for that. Clears no flag. From [`crate::OVERRIDES_FROM`] on.
+    Stale,
     /// It ran, and is found not to run, or not well. Counts; the flag stays.
     MonitorFailed {
         /// Exit code, if a process was involved.
@@ -129,7 +131,7 @@ impl ReportKind {
             | Self::StopFailed { .. }
             | Self::StopForced { .. }
             | Self::MonitorFailed { .. } => true,
-            Self::Started | Self::Running | Self::Stopped | Self::NotRunning | Self::Sent => false,
+            Self::Started | Self::Running | Self::Stopped | Self::NotRunning | Self::Sent | Self::Stale => false,
         }
     }
 }
@@ -309,6 +311,24 @@ pub enum Entry {
         group: GroupId,
         /// For people.
         reason: String,
+    },
+    /// Only the first members of a group should run. The group keeps its node. From [`crate::OVERRIDES_FROM`] on.
+    Limit {
+        /// The group.
+        group: GroupId,
+        /// The first member that must not run; `None` removes the limit.
+        from: Option<ResourceId>,
+        /// Why that member must not run.
+        reason: String,
+    },
+    /// An operator changes the overrides. From [`crate::OVERRIDES_FROM`] on.
+    Override {
+        /// The number of the request.
+        request: RequestId,
+        /// The change.
+        change: Override,
+        /// The operator.
+        by: String,
     },
     /// What a node says of one of its resources.
     Report(Report),

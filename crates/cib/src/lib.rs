@@ -25,11 +25,13 @@ mod concerned;
 mod configure;
 mod digest;
 mod entry;
+mod limits;
 mod list;
 mod maintenance;
 mod migration;
 mod model;
 mod nodes;
+mod overrides;
 mod record;
 mod rejection;
 mod release;
@@ -45,6 +47,7 @@ pub use maintenance::{MAINTENANCE_FROM, Maintenance, MaintenanceSubject, Resting
 pub use migration::{MIGRATES_FROM, Migration, Stage};
 pub use model::Model;
 pub use nodes::VOTERS_MAX;
+pub use overrides::{OVERRIDES_FROM, Override, Overrides};
 pub use record::{
     Assignment, Failure, LEASE_VOTERS, LINEAGE, MemberState, NodeRecord, Record, RequestedPlacement, ResourceState,
     Unclean, Voter,

@@ -106,6 +106,8 @@ pub enum ResourceState {
     Blocked,
     /// A probe gave no answer.
     Unknown,
+    /// It is being restarted in place, so its dependents on other nodes must stop.
+    Stale,
 }
 
 /// Failures of one action of one resource on one node.
@@ -237,6 +239,12 @@ pub struct Record {
     /// resources.crm as it was last changed for all nodes at once (R-JOIN-4).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub written: Option<crate::Written>,
+    /// For each group that is not run as a whole, the first member that must not run.
+    #[serde(default, skip_serializing_if = "Table::is_empty")]
+    pub limits: Table<GroupId, ResourceId>,
+    /// What operators have overridden.
+    #[serde(default, skip_serializing_if = "crate::Overrides::is_empty")]
+    pub overrides: crate::Overrides,
 }
 
 impl Record {
@@ -266,6 +274,8 @@ impl Record {
             wire_version: crate::wire::oldest(),
             maintenance: Resting::default(),
             written: None,
+            limits: Table::new(),
+            overrides: crate::Overrides::default(),
         }
     }
 
@@ -274,12 +284,22 @@ impl Record {
     pub fn wants(&self, resource: &ResourceId, node: &NodeName) -> Option<AssignmentId> {
         let (group, _) = self.model.resource(resource)?;
         self.assignments.get(&group.id).filter(|assignment| &assignment.node == node)?;
-        self.flag(resource, node)
+        self.flag(resource, node).filter(|_| !self.is_excluded(resource))
     }
 
     /// The flag of a resource on a node: since which assignment it may be active there (R-TAKE-1).
     pub fn flag(&self, resource: &ResourceId, node: &NodeName) -> Option<AssignmentId> {
         self.may_be_active.get(&(resource.clone(), node.clone())).copied()
+    }
+
+    /// Returns true if a node has reported that a resource is running there.
+    pub fn is_started(&self, resource: &ResourceId, node: &NodeName) -> bool {
+        self.states.get(&(resource.clone(), node.clone())) == Some(&ResourceState::Started)
+    }
+
+    /// Returns true if a node has reported that it cannot stop a resource.
+    pub fn is_blocked(&self, resource: &ResourceId, node: &NodeName) -> bool {
+        self.states.get(&(resource.clone(), node.clone())) == Some(&ResourceState::Blocked)
     }
 
     /// Nodes on which a resource may be active.
@@ -297,7 +317,7 @@ impl Record {
     /// lease; of two, a file system waits for the silence of its old node).
     pub fn waits_for_lost<'a>(&'a self, resource: &'a ResourceSpec) -> Option<&'a NodeName> {
         let by_time = |node: &NodeRecord| resource.address().is_some() && (node.leased || !self.has_leases());
-        let lost = |node: &NodeRecord| node.member == MemberState::Lost && !by_time(node);
+        let lost = |node: &NodeRecord| node.member == MemberState::Lost && !by_time(node) && !resource.is_stateless();
         self.active_nodes(&resource.id).find(|node| self.nodes.get(*node).is_some_and(lost))
     }
 

@@ -63,6 +63,7 @@ fn meta_value(meta: &Meta, name: &str) -> Option<String> {
         "migration-threshold" => text(meta.threshold),
         "failure-timeout" => text(meta.failure_timeout.map(|timeout| timeout.as_secs())),
         "allow-migrate" => text(meta.migrates),
+        "stateless" => text(meta.stateless),
         "promotable" => text(meta.promotable),
         "promoted-max" | "master-max" => text(meta.promoted_max),
         "clone-max" => text(meta.copies),

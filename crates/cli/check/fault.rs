@@ -111,7 +111,7 @@ fn exception(cluster: &ClusterConfig, fault: Fault) -> Option<(Concerns, Rest)> 
     match cluster.nodes.len() {
         // R-TAKE-2: addresses go by time, all else by proof.
         3.. if fault.powers_off() || frozen => {
-            Some((only_addresses, if fenced { Rest::Elsewhere } else { by_proof(cluster) }))
+            Some((needs_no_fencing, if fenced { Rest::Elsewhere } else { by_proof(cluster) }))
         }
         2 if fenced || !frozen => None,
         2 if cluster.tiebreaker_disk.is_some() => Some((without_mounts, by_proof(cluster))),
@@ -124,8 +124,8 @@ fn exception(cluster: &ClusterConfig, fault: Fault) -> Option<(Concerns, Rest)> 
     }
 }
 
-fn only_addresses(group: &GroupSpec) -> bool {
-    group.resources.iter().all(|resource| resource.address().is_some())
+fn needs_no_fencing(group: &GroupSpec) -> bool {
+    group.resources.iter().all(|resource| resource.address().is_some() || resource.is_stateless())
 }
 
 fn without_mounts(group: &GroupSpec) -> bool {

@@ -82,7 +82,7 @@ impl<'a> Before<'a> {
                 present.close(&failure.resource, at);
             }
         }
-        let online = self.status.nodes.iter().enumerate().filter(|(_, node)| node.online);
+        let online = self.status.nodes.iter().enumerate().filter(|(_, node)| node.online && !node.standby);
         online.for_each(|(at, _)| present.open(at));
         present
     }

@@ -90,14 +90,14 @@ fn machine(screen: &Screen, node: &NodeView, widest: usize) -> Vec<Line<'static>
 
 /// Each group; below the chosen one why it is where it is.
 fn groups(screen: &Screen, width: usize) -> Vec<Line<'static>> {
-    let widest = screen.groups().iter().map(|group| group.id.chars().count()).max().unwrap_or(0).min(40);
+    let widest = screen.groups().iter().map(|group| group.label().chars().count()).max().unwrap_or(0).min(40);
     let mut lines = Vec::new();
     for (at, group) in screen.groups().iter().enumerate() {
         let is_chosen = at == screen.place();
         let place = group.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
-        let health = if group.state == "started" { "ok" } else { "failed" };
+        let health = if group.is_down() { "failed" } else { "ok" };
         lines.push(Line::from(vec![
-            Span::raw(format!("{} {:widest$}  ", if is_chosen { '>' } else { ' ' }, clean(&group.id))),
+            Span::raw(format!("{} {:widest$}  ", if is_chosen { '>' } else { ' ' }, clean(group.label()))),
             Span::styled(clean(&group.state).into_owned(), screen.tone(health)),
             Span::raw(clean(&place).into_owned()),
         ]));

@@ -85,7 +85,7 @@ pub(crate) fn holding(status: &Status) -> &'static str {
     let own = |group: &&GroupView| group.preferred.first() == Some(&status.local);
     let local = status.groups.iter().filter(here).any(|group| own(&group));
     let foreign = status.groups.iter().filter(here).any(|group| !own(&group));
-    let everything = status.groups.iter().all(|group| here(&group));
+    let everything = status.groups.iter().all(|group| here(&group) || !group.is_wanted());
     let alone = status.nodes.iter().all(|node| node.local || !node.online);
     match (local, foreign) {
         (true, true) => "all",

@@ -108,7 +108,7 @@ fn machine(xml: &mut Xml, status: &Status, node: &NodeView, stays_open: bool) {
         ("name", node.name.as_str()),
         ("id", &id),
         ("online", yes(node.online)),
-        ("standby", "false"),
+        ("standby", yes(node.standby)),
         ("standby_onfail", "false"),
         ("maintenance", yes(rests(status, &[&node.name]))),
         ("pending", yes(matches!(node.state.as_str(), "init" | "up"))),

@@ -82,7 +82,11 @@ fn summary(page: &mut Page, status: &Status, look: &Look) {
 /// Groups that a name may mean. A part of it will do, also of what runs in the group; an address only whole, or that of a group
 /// which is gone would mean another one's.
 pub(crate) fn named<'a>(status: &'a Status, name: &str) -> Vec<&'a GroupView> {
-    let exact = status.groups.iter().filter(|group| group.id == name).collect::<Vec<_>>();
+    let exact = status
+        .groups
+        .iter()
+        .filter(|group| group.id == name || group.label().eq_ignore_ascii_case(name))
+        .collect::<Vec<_>>();
     let is_address = name.parse::<IpAddr>().is_ok();
     let is_named = |id: &str| if is_address { id.split('/').next() == Some(name) } else { id.contains(name) };
     let is_meant = |group: &&GroupView| is_named(&group.id) || group.resources.iter().any(|id| is_named(id));

@@ -37,6 +37,8 @@ fn apart(node: &NodeView) -> Option<(Tone, String)> {
     match (node.unclean, node.online, node.state.as_str()) {
         (true, false, _) => Some((Tone::Bad, "UNCLEAN (offline)".to_owned())),
         (true, true, _) => Some((Tone::Bad, "UNCLEAN (online)".to_owned())),
+        (false, true, "active") if node.standby => Some((Tone::Warn, "standby".to_owned())),
+        (false, false, _) if node.standby => Some((Tone::Bad, "OFFLINE (standby)".to_owned())),
         (false, true, "active") | (false, false, "dead") => None,
         (false, true, state) => Some((Tone::Warn, format!("online ({state})"))),
         (false, false, state) => Some((Tone::Warn, format!("OFFLINE ({state})"))),

@@ -2,7 +2,7 @@
 
 use super::Part;
 use crate::page::{Page, Tone};
-use hearth_control::{GroupView, ResourceView, Status};
+use hearth_control::{GroupHealth, GroupView, ResourceView, Status};
 
 /// Groups in haresources order, members indented under them in start order.
 pub(crate) fn list(page: &mut Page, status: &Status, part: Part) {
@@ -28,8 +28,8 @@ pub(crate) fn list(page: &mut Page, status: &Status, part: Part) {
         page.put("  * No resources").end();
     }
     for (group, members) in shown {
-        page.put(&format!("  * Resource Group: {}:", group.id));
-        if group.state != "started" && !group.reason.is_empty() {
+        page.put(&format!("  * Resource Group: {}:", group.label()));
+        if group.state != "started" && !group.reason.is_empty() && group.health != Some(GroupHealth::Spare) {
             page.tone(Tone::Warn, &format!(" ({})", group.reason));
         }
         page.end();
@@ -72,6 +72,10 @@ fn end(page: &mut Page, status: &Status, resource: &ResourceView, group: Option<
     if status.maintenance.iter().any(|it| names.contains(&Some(it.of.as_str()))) {
         page.tone(Tone::Warn, " (maintenance)");
     }
+    if resource.disabled {
+        let is_spare = group.is_some_and(|group| group.health == Some(GroupHealth::Spare));
+        page.put(if is_spare { " (not needed)" } else { " (disabled)" });
+    }
     page.end();
 }
 
@@ -82,6 +86,7 @@ fn state(status: &Status, resource: &ResourceView) -> (Tone, String) {
         "started" => (Tone::Good, "Started"),
         "starting" => (Tone::Warn, "Starting"),
         "stopping" => (Tone::Warn, "Stopping"),
+        "stopped" if resource.disabled => (Tone::Good, "Stopped"),
         "stopped" => (Tone::Bad, "Stopped"),
         "failed" => (Tone::Bad, "FAILED"),
         "blocked" => (Tone::Bad, "FAILED (blocked)"),

@@ -157,6 +157,8 @@ mod tests {
             resources: vec!["ip".into(), "web".into()],
             reason: String::new(),
             asked: Vec::new(),
+            health: None,
+            name: None,
         }
     }
 

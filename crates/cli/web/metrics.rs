@@ -41,6 +41,10 @@ fn nodes(page: &mut Page, status: &Status) {
     for node in &status.nodes {
         page.flag(&[("node", &node.name)], node.online);
     }
+    page.family("hearth_node_standby", "Whether an operator has put a node into standby.");
+    for node in &status.nodes {
+        page.flag(&[("node", &node.name)], node.standby);
+    }
     page.family("hearth_node_unclean", "Whether what a node ran may still be active there.");
     for node in &status.nodes {
         page.flag(&[("node", &node.name)], node.unclean);
@@ -75,6 +79,14 @@ fn groups(page: &mut Page, status: &Status) {
     page.family("hearth_group_running", "Whether a group runs on some node.");
     for group in &status.groups {
         page.flag(&[("group", &group.id)], group.state == "started");
+    }
+    page.family("hearth_group_wanted", "Whether a group should run: 0 if it is disabled or a spare instance.");
+    for group in &status.groups {
+        page.flag(&[("group", &group.id)], group.is_wanted());
+    }
+    page.family("hearth_group_info", "The name that haresources gives a group; always 1.");
+    for (group, name) in status.groups.iter().filter_map(|group| Some((group, group.name.as_ref()?))) {
+        page.flag(&[("group", &group.id), ("name", name)], true);
     }
     page.family("hearth_group_owner", "The node on which a group runs; always 1.");
     for group in status.groups.iter().filter(|group| group.state == "started") {

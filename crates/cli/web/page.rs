@@ -129,10 +129,11 @@ fn attention(status: &Status) -> Html {
 fn groups(status: &Status) -> Html {
     let mut html = Html::default();
     html.raw("<section id=groups aria-labelledby=groups-title><h2 id=groups-title>Groups</h2><ul class=cards>");
-    let is_well = |group: &&GroupView| group.state == "started";
+    let is_well = |group: &&GroupView| !group.is_down();
     let (well, ill): (Vec<_>, Vec<_>) = status.groups.iter().partition(is_well);
     for group in ill.into_iter().chain(well) {
-        html.raw("<li class=\"").raw(tone(&group.state)).raw("\"><h3>").text(&group.id).raw("</h3><p class=state>");
+        let tone = if group.is_wanted() { tone(&group.state) } else { "good" };
+        html.raw("<li class=\"").raw(tone).raw("\"><h3>").text(group.label()).raw("</h3><p class=state>");
         html.text(&group.state);
         if let Some(node) = &group.node {
             html.raw(" on <strong>").text(node).raw("</strong>");

@@ -284,6 +284,8 @@ mod tests {
             resources: vec![id.into(), "apache2".into()],
             reason: String::new(),
             asked: Vec::new(),
+            health: None,
+            name: None,
         };
         let groups = vec![
             group("10.0.0.5/24", "started", "a"),

@@ -126,7 +126,7 @@ pub(crate) fn policy(
 }
 
 /// Whether people mean that resource: its name, what stands before its `::`, or the clone that it is a copy of.
-fn is_called(resource: &ResourceSpec, name: &str) -> bool {
+pub(crate) fn is_called(resource: &ResourceSpec, name: &str) -> bool {
     let id = resource.id.as_str();
     id == name || id.split("::").next() == Some(name) || (resource.is_copy() && plain_name(id).0 == name)
 }

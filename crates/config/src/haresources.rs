@@ -1,6 +1,7 @@
 //! haresources: one logical line is one group.
 
 mod addresses;
+mod alias;
 mod builtin;
 mod check;
 mod mounts;
@@ -73,9 +74,11 @@ pub(crate) struct Reader<'a> {
     ids: BTreeMap<String, usize>,
     /// The policies that differ from the default, by mount point.
     mount_policies: &'a mut BTreeMap<String, MountPolicy>,
+    /// The groups that have an alias, each with it and its location.
+    aliases: Vec<(GroupId, String, Range<usize>)>,
 }
 
-/// Reads the file.
+/// Reads the file, and returns its groups and their aliases.
 pub(crate) fn parse(
     sources: &Sources,
     nodes: Nodes<'_>,
@@ -83,17 +86,17 @@ pub(crate) fn parse(
     environment: &dyn Environment,
     mount_policies: &mut BTreeMap<String, MountPolicy>,
     report: &mut Report,
-) -> Vec<GroupSpec> {
+) -> (Vec<GroupSpec>, BTreeMap<GroupId, String>) {
     let Some(text) = &sources.haresources else {
         if sources.crm.as_deref().is_some_and(crate::crm::runs_something) {
-            return Vec::new();
+            return Default::default();
         }
         let title = format!("{} does not exist", sources.path("haresources"));
         report.push(
             error("missing-file", None, title)
                 .help("write one line per group: NODE ADDRESS SCRIPT...; an empty file runs nothing"),
         );
-        return Vec::new();
+        return Default::default();
     };
     let mut reader = Reader::new(text, sources, nodes, defaults, environment, mount_policies, report);
     let (mut groups, mut logical) = (Vec::new(), Vec::new());
@@ -107,7 +110,8 @@ pub(crate) fn parse(
         }
     }
     groups.extend(reader.group(&logical));
-    groups
+    reader.check_aliases(&groups);
+    (groups, reader.aliases.into_iter().map(|(group, name, _)| (group, name)).collect())
 }
 
 fn is_ipv4ish(word: &str) -> bool {
@@ -125,11 +129,11 @@ impl<'a> Reader<'a> {
         mount_policies: &'a mut BTreeMap<String, MountPolicy>,
         report: &'a mut Report,
     ) -> Reader<'a> {
-        let (owners, ids) = (BTreeMap::new(), BTreeMap::new());
+        let (owners, ids, aliases) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
         let local = sources.nodeinfo.clone().unwrap_or_else(|| environment.host_name());
         let is_able = !nodes.witnesses.contains(&NodeName::new(local.trim()));
         let directory = sources.directory.clone();
-        Reader { text, directory, nodes, defaults, environment, is_able, report, owners, ids, mount_policies }
+        Reader { text, directory, nodes, defaults, environment, is_able, report, owners, ids, mount_policies, aliases }
     }
 
     fn group(&mut self, line: &[Word<'_>]) -> Option<GroupSpec> {
@@ -149,6 +153,8 @@ impl<'a> Reader<'a> {
             return None;
         }
         let preferred = self.preferred(first)?;
+        let (aliases, rest): (Vec<Word<'_>>, Vec<Word<'_>>) =
+            rest.iter().cloned().partition(|word| self.is_alias(word));
         if rest.is_empty() {
             self.report.push(
                 error("empty-value", first.span.clone(), format!("nothing stands behind `{}`", first.text))
@@ -157,7 +163,7 @@ impl<'a> Reader<'a> {
             );
         }
         let mut resources = Vec::new();
-        for word in rest {
+        for word in &rest {
             let before = self.report.complaints.len();
             resources.extend(self.resource(word));
             // What follows was meant as a part of it.
@@ -167,7 +173,8 @@ impl<'a> Reader<'a> {
             }
         }
         let id = GroupId::from(resources.first()?.id.as_str());
-        self.checks_something(rest, &resources)?;
+        self.checks_something(&rest, &resources)?;
+        self.add_alias(&id, &aliases);
         // A connection whose packet finds the address and no virtual server is refused, and lost.
         resources.sort_by_key(|resource| !self.runs_built_in(&resource.agent, &resource.args));
         Some(GroupSpec { id, preferred, resources })

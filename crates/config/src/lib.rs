@@ -35,6 +35,7 @@ mod secret;
 mod size;
 mod source;
 mod span;
+mod stateless;
 mod value;
 
 pub use advice::{advice, place_of};
@@ -76,7 +77,8 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
         file.witnesses.iter().map(|(name, _)| name.clone()).collect();
     let who = haresources::Nodes { all: &file.cluster.nodes, witnesses: &witnesses };
     let mut mounts = alloc::collections::BTreeMap::new();
-    let mut groups = haresources::parse(sources, who, &file.defaults, environment, &mut mounts, &mut resources);
+    let (mut groups, names) =
+        haresources::parse(sources, who, &file.defaults, environment, &mut mounts, &mut resources);
     let mut rules = Rules::default();
     let crm = sources.crm.as_deref().filter(|text| crm::runs_something(text));
     if let Some((text, model)) = crm.zip(model) {
@@ -86,6 +88,8 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     }
     size::check(&groups, crm, &file.cluster.nodes, if rules.is_empty() { &mut resources } else { &mut devices });
     haresources::unchecked(&mut groups, &file.unchecked, sources.haresources.as_deref().unwrap_or(""), &mut main);
+    stateless::declare(&mut groups, &file.stateless, &mut main);
+    stateless::declare_by_meta(&mut groups, rules.model(), &mut devices);
     let has_device = file.cluster.fencing.is_configured();
     let text = sources.ha_cf.as_deref().unwrap_or("");
     let failing = failing::policy(&file.failing, &groups, &rules, has_device, text, &mut main);
@@ -101,6 +105,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     let failed = complaints.iter().any(|complaint| complaint.level == Level::Error);
     let resources = ResourceModel { groups, auto_failback: file.auto_failback, witnesses };
     let graph = Graph::compile(rules.model());
-    let config = (!failed).then_some(Config { cluster: file.cluster, resources, rules, graph, failing, mounts, keys });
+    let config =
+        (!failed).then_some(Config { cluster: file.cluster, resources, rules, graph, failing, mounts, names, keys });
     Parsed { config, complaints }
 }

@@ -32,6 +32,9 @@ pub struct Config {
     /// The policies of native mounts that differ from the default, by mount point as configured.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub mounts: BTreeMap<String, hearth_types::MountPolicy>,
+    /// The aliases that `name::` gives to groups of haresources. They are local, and no part of the digest.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub names: BTreeMap<hearth_types::GroupId, String>,
     /// authkeys. Never serialised: whatever is written down of a node is read by others than those who may sign.
     #[serde(skip)]
     pub keys: Keys,

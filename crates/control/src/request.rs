@@ -150,6 +150,38 @@ pub enum Request {
         #[serde(default)]
         since_ms: u64,
     },
+    /// Puts a node into standby, or ends that.
+    NodeStandby {
+        /// The node; `None` is the local one.
+        node: Option<String>,
+        /// True begins the standby.
+        on: bool,
+        /// Accepts that no other node is left to run resources.
+        force: bool,
+        /// Delays the reply until the resources have moved.
+        wait: bool,
+    },
+    /// Stops, starts or restarts a resource, group or clone.
+    Resource {
+        /// The action.
+        action: ResourceAction,
+        /// The name, or an unambiguous part of it.
+        name: String,
+        /// Delays the reply until the action is complete.
+        wait: bool,
+    },
+}
+
+/// The action of a [`Request::Resource`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ResourceAction {
+    /// Disables the resource, which also stops its dependents.
+    Stop,
+    /// Enables it again.
+    Start,
+    /// Stops and starts it on its node, with its dependents.
+    Restart,
 }
 
 /// Which groups, seen from the node that gives them up.

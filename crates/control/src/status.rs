@@ -1,12 +1,14 @@
 //! The state of the cluster as one node sees it; `hearth status --json` prints it as it is.
 
 mod attribute;
+mod group;
 
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 pub use attribute::*;
+pub use group::GroupHealth;
 
 /// Everything that a status command shows. The first thing to look at is `summary`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -202,6 +204,9 @@ pub struct NodeView {
     pub online: bool,
     /// What it ran may still be active there, or it reported a heal that is not confirmed.
     pub unclean: bool,
+    /// Whether an operator has put it into standby.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub standby: bool,
     /// Whether it is this node.
     pub local: bool,
     /// Milliseconds since it was last heard; none for this node or never.
@@ -257,6 +262,12 @@ pub struct GroupView {
     /// Nodes on which somebody asked it to be (`hearth move`), until that is over.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub asked: Vec<String>,
+    /// How its state compares with what is wanted; `None` from an older daemon.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub health: Option<GroupHealth>,
+    /// The alias that `name::` gives it in haresources.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
 }
 
 /// One resource.
@@ -276,6 +287,9 @@ pub struct ResourceView {
     pub group: String,
     /// For an address: whether this node's gate lets it answer.
     pub gate: Option<String>,
+    /// Whether it should be stopped, on purpose or because its clone does not need it.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub disabled: bool,
 }
 
 /// One ping node or group.

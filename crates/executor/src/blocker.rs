@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use alloc::{format, vec};
 use core::cmp::Ordering;
-use hearth_cib::ResourceState;
+use hearth_cib::Record;
 use hearth_graph::{Action, Edge, Strength, Vertex, vertex_name};
 use hearth_types::{NodeName, OpAction, ResourceId, copy_name};
 
@@ -20,6 +20,8 @@ pub(crate) enum Wait {
     Local(ResourceId),
     /// A mandatory predecessor that is not assigned to this node and not known to be running elsewhere.
     Absent(Vertex),
+    /// Other nodes, during a restart.
+    Remote { reason: String, is_lasting: bool },
 }
 
 impl Wait {
@@ -33,6 +35,7 @@ impl Wait {
             Wait::Local(id) => format!("it waits for {id}"),
             Wait::Absent(Vertex { resource, promoted: false }) => format!("it needs {resource}, which is not running"),
             Wait::Absent(Vertex { resource, .. }) => format!("it needs {resource}, which is not promoted"),
+            Wait::Remote { reason, .. } => reason.clone(),
         }
     }
 }
@@ -40,10 +43,11 @@ impl Wait {
 impl Executor {
     /// Returns what must happen before a resource may start or stop, or `None` if the order allows the action now.
     pub(crate) fn blocker(&self, it: &Local, action: Action, survey: &Survey) -> Option<Wait> {
-        match action {
+        let local = match action {
             Action::Start => self.start_blocker(it, survey),
             Action::Stop => self.stop_blocker(it, survey),
-        }
+        };
+        local.or_else(|| self.remote_blocker(it, survey))
     }
 
     fn start_blocker(&self, it: &Local, survey: &Survey) -> Option<Wait> {
@@ -97,7 +101,8 @@ impl Executor {
         }
         match instances.iter().find(|other| self.wanted(&other.spec.id)) {
             Some(other) => Some(Wait::on(other)),
-            None => (!self.is_served_remotely(edge)).then(|| Wait::Absent(edge.other.clone())),
+            None if self.is_served_remotely(edge, |record, node| self.is_current(record, node)) => None,
+            None => Some(Wait::Absent(edge.other.clone())),
         }
     }
 
@@ -168,7 +173,7 @@ impl Executor {
             self.instances(&edge.other).iter().any(|other| match other.effect {
                 Effect::None => false,
                 Effect::Interrupts => true,
-                Effect::Leaves => !self.is_served_remotely(edge),
+                Effect::Leaves => !self.is_served_remotely(edge, |_, _| true),
             })
         };
         self.beside(it).filter(is_before).any(|other| other.effect == Effect::Interrupts)
@@ -202,22 +207,21 @@ impl Executor {
         known.filter(|it| vertex_name(&it.spec) == (&vertex.resource, vertex.promoted)).collect()
     }
 
-    fn instance_ids(&self, vertex: &Vertex, node: &NodeName) -> Vec<ResourceId> {
+    /// Returns the ids that an instance of a vertex can have on a node.
+    pub(crate) fn instance_ids(&self, vertex: &Vertex, node: &NodeName) -> Vec<ResourceId> {
         match vertex.promoted {
             true => self.rights(&vertex.resource),
             false => vec![vertex.resource.as_str().into(), copy_name(&vertex.resource, node.as_str()).into()],
         }
     }
 
-    /// Returns true if the cluster state shows an instance on another node that satisfies a start edge.
-    fn is_served_remotely(&self, edge: &Edge) -> bool {
+    /// Returns true if the cluster state shows an instance that satisfies a start edge on another node for which `counts` holds.
+    fn is_served_remotely(&self, edge: &Edge, counts: impl Fn(&Record, &NodeName) -> bool) -> bool {
         let Some(record) = self.record.as_ref().filter(|_| !edge.same_node) else { return false };
         let mut others = record.node_order.iter().filter(|node| **node != self.local && record.is_admitted(node));
         others.any(|node| {
-            self.instance_ids(&edge.other, node).into_iter().any(|id| {
-                record.flag(&id, node).is_some()
-                    && record.states.get(&(id, node.clone())) == Some(&ResourceState::Started)
-            })
+            let runs = |id: &ResourceId| record.flag(id, node).is_some() && record.is_started(id, node);
+            counts(record, node) && self.instance_ids(&edge.other, node).iter().any(runs)
         })
     }
 

@@ -4,7 +4,7 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use hearth_types::{OpAction, OpOutcome, OpResult, ResourceId, ResourceKind, ResourceSpec, ScriptName, Timestamp};
+use hearth_types::{OpAction, OpOutcome, OpResult, ResourceId, ResourceSpec, Timestamp};
 
 use crate::executor::note;
 use crate::finish::failure_of;
@@ -47,10 +47,8 @@ impl Local {
 
     /// Returns true if a reload is worth trying. The agent's meta-data decides whether it succeeds.
     fn may_reload(&self) -> bool {
-        let is_ocf = self.spec.kind == ResourceKind::Script
-            && matches!(ScriptName::of(&self.spec.agent), ScriptName::Ocf { .. });
         let differs_in_parameters = self.running.as_ref().is_some_and(|running| is_same_agent(running, &self.spec));
-        is_ocf && differs_in_parameters && self.state == State::Running && !self.reload_failed
+        self.spec.is_ocf() && differs_in_parameters && self.state == State::Running && !self.reload_failed
     }
 }
 

@@ -1,11 +1,11 @@
 //! Keeps the definition of each resource in step with the cluster state and this node's graph.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use hearth_cib::Record;
 use hearth_graph::{Graph, vertex_name};
-use hearth_types::{GroupId, ResourceId, ResourceSpec};
+use hearth_types::{GroupId, Incarnation, NodeName, ResourceId, ResourceSpec};
 
 use crate::changes::same_thing;
 use crate::local::Local;
@@ -21,6 +21,11 @@ impl Executor {
     /// Returns the last value of [`crate::ExecutorInput::Context`].
     pub fn context(&self) -> Context {
         self.context
+    }
+
+    /// Returns the last value of [`crate::ExecutorInput::Peers`].
+    pub fn peers(&self) -> Option<&BTreeMap<NodeName, Incarnation>> {
+        self.peers.as_ref()
     }
 
     /// Puts the configured graph into effect if the cluster state has its digest. Returns true if it has taken effect now.

@@ -39,6 +39,9 @@ pub struct Executor {
     pub(crate) configured: (u64, Graph, bool),
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) context: Context,
+    /// The last [`ExecutorInput::Peers`].
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) peers: Option<BTreeMap<NodeName, Incarnation>>,
     /// This node has the attribute `maintenance`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) node_in_maintenance: bool,
@@ -95,6 +98,7 @@ impl Executor {
             graph: Graph::default(),
             configured: Default::default(),
             context: Context::default(),
+            peers: None,
             node_in_maintenance: false,
             stop_everything: false,
             now: Timestamp::ZERO,
@@ -154,6 +158,7 @@ impl Executor {
                     return;
                 }
             }
+            ExecutorInput::Peers(peers) => self.peers = Some(peers),
             ExecutorInput::Failing(failing) => {
                 self.failing = failing;
                 self.rouse();

@@ -98,7 +98,7 @@ impl Executor {
         }
     }
 
-    fn open_failure(&self, id: &ResourceId) -> Option<OpenFailure> {
+    pub(crate) fn open_failure(&self, id: &ResourceId) -> Option<OpenFailure> {
         let key = (id.clone(), self.local.clone(), OpAction::Monitor);
         if let Some(known) = self.record.as_ref().and_then(|record| record.failures.get(&key)) {
             return Some(OpenFailure { code: known.code, message: known.message.clone() });

@@ -5,7 +5,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::time::Duration;
 use hearth_cib::{FORGETS_FROM, ReportKind};
-use hearth_types::{OnFail, OnStopFail, OpAction, OpOutcome, OpResult, ResourceId, Timestamp};
+use hearth_types::{FailureScope, OnFail, OnStopFail, OpAction, OpOutcome, OpResult, ResourceId, Timestamp};
 
 use crate::changes::same_thing;
 use crate::executor::note;
@@ -40,7 +40,8 @@ impl Executor {
                 self.fail_copy_of_role(&id, &result.outcome);
             }
             OpAction::Reload => self.reload_ended(now, &id, &op, &result, out),
-            OpAction::Notify => {}
+            // The driver's recurring monitor continues through a notification.
+            OpAction::Notify => return,
             OpAction::MigrateTo | OpAction::MigrateFrom => self.migrated(now, &id, &op, &result, out),
         }
         if let Some(it) = self.resources.get_mut(&id) {
@@ -226,6 +227,13 @@ impl Executor {
         let forced_counts = self.record.as_ref().is_some_and(|record| record.wire_version >= FORGETS_FROM);
         // Also after `hearth clear`, if that came too early: the machine is turned off only for what the record shows.
         let is_news = self.record.as_ref().is_some_and(|record| self.knows_no_failed_stop(record, id));
+        let code = self.open_failure(id).and_then(|failure| failure.code);
+        let pause = match on_fail {
+            OnFail::Fence => FENCED_WITHIN,
+            // A restart in place would fail again, so the planner gets time to move it.
+            _ if op.spec.failure_scope(code) != FailureScope::Instance => RESTART_PERIOD,
+            _ => Duration::ZERO,
+        };
         let Some(it) = self.resources.get_mut(id) else { return };
         let took = result.took.as_millis();
         if let Some((code, message)) = failure_of(&result.outcome) {
@@ -270,7 +278,6 @@ impl Executor {
                 }
             }
         }
-        let pause = if on_fail == OnFail::Fence { FENCED_WITHIN } else { Duration::ZERO };
         let before = core::mem::replace(&mut it.state, State::Stopped);
         // Whoever else could have taken it while nothing vouched for us may have it (R-MEM-7).
         it.wire_owed |= it.is_address() && (!kept || it.withdrawn);

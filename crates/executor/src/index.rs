@@ -222,7 +222,7 @@ impl Executor {
         ids.extend(orphans);
         ids.into_iter().for_each(|id| self.touch(id));
         let groups = record.assignments.differing(&old.assignments);
-        self.index.touched.extend(groups.into_iter().cloned());
+        self.index.touched.extend(groups.into_iter().chain(record.limits.differing(&old.limits)).cloned());
         for id in self.index.strays.clone() {
             self.forget(record, &id);
         }

@@ -7,7 +7,8 @@ use core::time::Duration;
 use hearth_cib::{Record, ReportKind};
 use hearth_graph::Graph;
 use hearth_types::{
-    AssignmentId, FailurePolicy, GroupId, OpAction, OpId, OpRequest, OpResult, ResourceId, ResourceSpec, Timestamp,
+    AssignmentId, FailurePolicy, GroupId, Incarnation, NodeName, OpAction, OpId, OpRequest, OpResult, ResourceId,
+    ResourceSpec, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 
@@ -106,6 +107,8 @@ pub enum ExecutorInput<'a> {
     },
     /// The circumstances of this node.
     Context(Context),
+    /// The other nodes that can respond to a change of the cluster state, each with its incarnation. Until this is given, all can.
+    Peers(BTreeMap<NodeName, Incarnation>),
     /// What follows when something fails while it runs.
     Failing(FailurePolicy),
     /// What had failed under the daemon before us and waits for people, from /run. At most once, before the first record.

@@ -33,6 +33,7 @@ mod management;
 mod migration;
 mod monitors;
 mod outbox;
+mod remote;
 mod roles;
 mod settle;
 mod started;

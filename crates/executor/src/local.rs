@@ -143,6 +143,9 @@ pub(crate) struct Local {
     /// The changed parameters could not be reloaded.
     #[serde(default, skip_serializing_if = "is_default")]
     pub reload_failed: bool,
+    /// It was restarted under a dependent on a node that did not respond, so its start is not reported yet.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub withholds_start: bool,
 }
 
 /// Returns true for a value that need not be stored.
@@ -191,6 +194,7 @@ impl Local {
             effect: Effect::None,
             is_stalled: false,
             reload_failed: false,
+            withholds_start: false,
         }
     }
 

@@ -23,11 +23,14 @@ impl Executor {
         (it.can_rest() && by_command()) || self.is_unmanaged(it, wanted)
     }
 
-    /// Returns true under `hearth maintenance`. What runs here though it is another node's was started by an operator.
+    /// Returns true under `hearth maintenance`. What runs here without an assignment was started by an operator.
     fn is_paused_by_command(&self, it: &Local, wanted: bool) -> bool {
         let Some(record) = self.record.as_ref().filter(|_| it.in_model && !self.stop_everything) else { return false };
-        let is_elsewhere = || record.assignments.get(&it.group).is_some_and(|assignment| assignment.node != self.local);
-        let may_stay = || it.started_at.is_none() && is_elsewhere() && !self.context.is_releasing;
+        let is_foreign = || match record.assignments.get(&it.group) {
+            Some(assignment) => assignment.node != self.local || record.is_excluded(&it.spec.id),
+            None => record.nodes.get(&self.local).is_some_and(|node| node.unclean.is_none()),
+        };
+        let may_stay = || it.started_at.is_none() && is_foreign() && !self.context.is_releasing;
         record.maintenance_of(&it.group).is_some() && (wanted || may_stay())
     }
 

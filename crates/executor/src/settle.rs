@@ -148,10 +148,12 @@ impl Executor {
         }
         let (spec, repair) = (it.spec.clone(), it.state == State::Gone);
         let half = self.half(id);
+        let skips_dependent = self.restart_concerns_peers(it, survey) && self.has_stale_dependent(it);
         if self.tells_first(id, OpAction::Start, out) {
             return;
         }
         if let Some(it) = self.resources.get_mut(id) {
+            it.withholds_start = skips_dependent;
             if repair {
                 it.repaired_at = Some(now);
                 it.repairs += 1;
@@ -235,7 +237,11 @@ impl Executor {
 
     /// Returns true if a wait will not end by itself soon.
     pub(crate) fn is_lasting(&self, wait: &Wait) -> bool {
-        let Wait::Local(id) = wait else { return true };
+        let id = match wait {
+            Wait::Local(id) => id,
+            Wait::Absent(_) => return true,
+            Wait::Remote { is_lasting, .. } => return *is_lasting,
+        };
         let is_stuck = |it: &Local| it.is_stalled || it.trouble_reported || self.intent_of(it) == Intent::Rest;
         self.resources.get(id).is_some_and(is_stuck)
     }

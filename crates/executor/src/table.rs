@@ -133,7 +133,7 @@ fn has_event(input: &ExecutorInput<'_>) -> bool {
         // It only puts off looks that find nothing.
         ExecutorInput::Watched { .. } => false,
         // It only delays a start.
-        ExecutorInput::ForeignAddresses(_) => false,
+        ExecutorInput::ForeignAddresses(_) | ExecutorInput::Peers(_) => false,
         // Of copies that want it alone.
         ExecutorInput::CopiesTold { .. } => false,
         // From configuration; and what the machine begins with.
@@ -276,6 +276,7 @@ impl Machine {
                 ReportKind::MonitorFailed { .. } => "says monitor failed".into(),
                 ReportKind::StopForced { .. } => "says stop forced".into(),
                 ReportKind::Sent => "says sent".into(),
+                ReportKind::Stale => "says stale".into(),
                 ReportKind::MigrationFailed { .. } => "says not sent".into(),
             },
             ExecutorOutput::OpenFailures(_) => return None,

@@ -71,8 +71,10 @@ impl Executor {
             let it = self.resources.get(id).filter(|it| it.op.is_none())?;
             if survey.must_stop(id) {
                 let wait = self.blocker(it, Action::Stop, survey)?;
-                let Wait::Local(other) = &wait else { return None };
-                let reason = format!("it cannot stop while {other} is active");
+                let reason = match &wait {
+                    Wait::Local(other) => format!("it cannot stop while {other} is active"),
+                    other => other.reason(),
+                };
                 return Some(Hindrance { reason, is_lasting: self.is_lasting(&wait), wait: Some(wait) });
             }
             let waits = matches!(it.state, State::Stopped | State::Gone) && survey.intent(id) == Intent::Run;
@@ -81,9 +83,11 @@ impl Executor {
         let hindrances: Vec<Option<Hindrance>> = ids.iter().map(hindrance).collect();
         for (id, hindrance) in ids.iter().zip(hindrances) {
             let Some(it) = self.resources.get(id) else { continue };
-            let awaited = match hindrance.as_ref().and_then(|hindrance| hindrance.wait.as_ref()) {
+            let wait = hindrance.as_ref().and_then(|hindrance| hindrance.wait.as_ref());
+            let is_remote = matches!(wait, Some(Wait::Remote { .. }));
+            let awaited = match wait {
                 Some(Wait::Local(other)) => self.resources.get(other).filter(|other| other.group != it.group),
-                Some(Wait::Absent(_)) => {
+                Some(Wait::Absent(_) | Wait::Remote { .. }) => {
                     self.index.await_any_change(&it.group);
                     None
                 }
@@ -91,7 +95,9 @@ impl Executor {
             };
             awaited.iter().for_each(|other| self.index.add_waiter(&other.spec.id, &it.group));
             // A stop that waits for an ordinary stop is no news, and within a group the failed member is the news.
-            let is_news = |hindrance: &&Hindrance| !survey.must_stop(id) || (hindrance.is_lasting && awaited.is_some());
+            let is_news = |hindrance: &&Hindrance| {
+                !survey.must_stop(id) || is_remote || (hindrance.is_lasting && awaited.is_some())
+            };
             let reason = hindrance.as_ref().filter(is_news).map(|hindrance| hindrance.reason.clone());
             let is_stalled = !self.graph.is_empty() && hindrance.is_some_and(|hindrance| hindrance.is_lasting);
             let Some(it) = self.resources.get_mut(id) else { continue };
@@ -128,8 +134,16 @@ impl Executor {
             // What may still arrive is not said to be stopped.
             let is_awaited = matches!(self.half(id), Some(Half::Awaits(_) | Half::Takes(_)));
             let stays_down = self.stays_down(record, id, survey);
+            let Some(it) = self.resources.get(id) else { continue };
+            let is_stale = self.restart_concerns_peers(it, survey);
+            let withholds_start = it.withholds_start && self.has_stale_dependent(it);
             let Some(it) = self.resources.get_mut(id) else { continue };
+            it.withholds_start = withholds_start;
             let newest = self.outbox.newest(id);
+            let says_started = match newest {
+                Some(report) => matches!(report.what, ReportKind::Started | ReportKind::Running),
+                None => record.is_started(id, &self.local),
+            };
             let flag = record.flag(id, &self.local);
             let what = match it.state {
                 State::Stopped
@@ -154,13 +168,14 @@ impl Executor {
                         None => ReportKind::NotRunning,
                     }
                 }
+                _ if is_stale && says_started => ReportKind::Stale,
+                _ if is_stale => continue,
+                State::Running if withholds_start && flag.is_some() => {
+                    self.index.await_any_change(&it.group);
+                    continue;
+                }
                 State::Running if record.spec(id).is_some() && !is_left_alone => {
-                    let shown = record.states.get(&(id.clone(), self.local.clone())) == Some(&ResourceState::Started);
-                    let said = match newest {
-                        Some(report) => matches!(report.what, ReportKind::Started | ReportKind::Running),
-                        None => shown && flag.is_some(),
-                    };
-                    if said {
+                    if says_started && (newest.is_some() || flag.is_some()) {
                         continue;
                     }
                     match it.started_at {
@@ -169,11 +184,7 @@ impl Executor {
                     }
                 }
                 // The instance of a failed promoted role has no report of its own, and its stop may wait for a long time.
-                State::Dirty(Why::Failed)
-                    if it.is_stalled
-                        && newest.is_none()
-                        && record.states.get(&(id.clone(), self.local.clone())) == Some(&ResourceState::Started) =>
-                {
+                State::Dirty(Why::Failed) if it.is_stalled && newest.is_none() && says_started => {
                     ReportKind::ProbeFailed { code: None, message: "it has failed, and cannot be stopped yet".into() }
                 }
                 // It was said to another record, which does not count any more: this one must know it before it trusts us.
@@ -203,7 +214,7 @@ impl Executor {
         };
         is_held_back
             && self.outbox.newest(id).is_none()
-            && record.states.get(&(id.clone(), self.local.clone())) == Some(&ResourceState::Started)
+            && matches!(self.agreed_state(id), Some(ResourceState::Started | ResourceState::Stale))
     }
 
     fn tell_probed(&mut self, out: &mut Vec<ExecutorOutput>) {

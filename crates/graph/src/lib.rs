@@ -92,6 +92,9 @@ pub struct Edges {
     pub stop: Vec<Edge>,
     /// The vertices that stop with it: the reverse of all edges with [`Edge::propagates`].
     pub dependents: Vec<Vertex>,
+    /// Those of them that may be running on another node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remote_dependents: Vec<Vertex>,
 }
 
 /// Whether Hearth may act on a resource. A later variant is more restrictive.
@@ -242,6 +245,7 @@ impl Compiled {
     fn insert(&mut self, vertex: &Vertex, action: Action, edge: Edge) {
         if let Some(other) = self.edges_mut(&edge.other).filter(|_| edge.propagates) {
             other.dependents.push(vertex.clone());
+            other.remote_dependents.extend((!edge.same_node).then(|| vertex.clone()));
         }
         if let Some(edges) = self.edges_mut(vertex) {
             match action {

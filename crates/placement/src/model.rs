@@ -257,6 +257,8 @@ pub struct Meta {
     pub failure_timeout: Option<Duration>,
     /// `allow-migrate`.
     pub migrates: Option<bool>,
+    /// `stateless`.
+    pub stateless: Option<bool>,
     /// `promotable`.
     pub promotable: Option<bool>,
     /// `promoted-max`.
@@ -289,6 +291,7 @@ impl Meta {
             threshold: self.threshold.or(below.threshold),
             failure_timeout: self.failure_timeout.or(below.failure_timeout),
             migrates: self.migrates.or(below.migrates),
+            stateless: self.stateless.or(below.stateless),
             promotable: self.promotable.or(below.promotable),
             promoted_max: self.promoted_max.or(below.promoted_max),
             copies: self.copies.or(below.copies),

@@ -24,8 +24,10 @@ pub struct Present<'a> {
 /// Where one unit of the model should be.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Place {
-    /// Its nodes, each once.
+    /// The nodes of its first member, each once.
     pub nodes: Vec<usize>,
+    /// For each of these nodes, how many leading members should run there.
+    pub members: Vec<usize>,
     /// Those of them where it should be promoted.
     pub promoted: Vec<usize>,
     /// What each node is worth for it.
@@ -39,8 +41,12 @@ pub struct Before {
     pub first: usize,
     /// What is waited for is its promotion.
     pub first_promoted: bool,
+    /// The position of the awaited member in its group; `None` if the whole unit is awaited.
+    pub first_member: Option<usize>,
     /// Who starts then.
     pub then: usize,
+    /// The position of the first member that waits.
+    pub then_member: usize,
     /// What waits is its promotion.
     pub then_promoted: bool,
     /// The second may not run without the first.
@@ -96,6 +102,23 @@ impl<'a> Present<'a> {
         self.facts.closed.extend(all.map(|(at, _)| (at, node)));
     }
 
+    /// Opens a node for these units, and for what is running there already.
+    pub fn open_for(&mut self, units: &[usize], node: usize) {
+        self.keep(node);
+        if !self.cluster.is_set(node, "maintenance") {
+            let members = units.iter().flat_map(|unit| self.cluster.pieces[*unit].members.clone());
+            members.for_each(|member| _ = self.facts.closed.remove(&(member, node)));
+            self.open(node);
+        }
+    }
+
+    /// Treats a resource as if it had `target-role=Stopped`.
+    pub fn disable(&mut self, resource: &str) {
+        if let Some(at) = self.members.get(resource) {
+            self.cluster.stopped[*at] = true;
+        }
+    }
+
     /// Ignores `target-role=Stopped` for a unit that nothing will stop, so that its dependents keep their places.
     pub fn suspend_target_role(&mut self, unit: usize) {
         self.cluster.stopped[self.cluster.pieces[unit].members.clone()].fill(false);
@@ -133,20 +156,24 @@ impl<'a> Present<'a> {
         values[node] = Some(value.into());
     }
 
-    /// Where every unit should be, in the order of the model. A group runs as a whole or not at all.
+    /// Where every unit should be, in the order of the model.
     pub fn place(&self) -> Vec<Place> {
         let mut placing = Placing::new(&self.cluster, &self.facts, false);
         placing.run();
         let (running, _) = orders::settle(&mut placing);
         let mut places = Vec::new();
         for (unit, piece) in self.cluster.pieces.iter().enumerate() {
-            // Whoever is the last to run in a group runs where all of it does.
-            let ends = piece.members.clone().find(|member| self.cluster.stopped[*member]).unwrap_or(piece.members.end);
-            let nodes = running[ends.saturating_sub(1).max(piece.members.start)].clone();
+            let members = &running[piece.members.clone()];
+            let count = |node: usize| members.iter().take_while(|it| it.iter().any(|(at, _)| *at == node)).count();
+            let nodes: Vec<usize> = members[0].iter().map(|(node, _)| *node).collect();
+            // The last member that should run is promoted only where all members are.
+            let enabled = piece.members.clone().take_while(|member| !self.cluster.stopped[*member]).count();
+            let promoted = members[enabled.saturating_sub(1)].iter().filter(|(_, promoted)| *promoted);
             let row = placing.scores(unit);
             places.push(Place {
-                promoted: nodes.iter().filter(|(_, promoted)| *promoted).map(|(node, _)| *node).collect(),
-                nodes: nodes.into_iter().map(|(node, _)| node).collect(),
+                promoted: promoted.map(|(node, _)| *node).collect(),
+                members: nodes.iter().map(|node| count(*node)).collect(),
+                nodes,
                 scores: row.iter().map(|score| Score::new(i64::from(*score))).collect(),
             });
         }
@@ -160,24 +187,27 @@ impl<'a> Present<'a> {
 
     /// Who stops, or is demoted, before whom if both do.
     pub fn ends(&self) -> impl Iterator<Item = Before> {
-        self.cluster.ends.iter().map(|needs| before(needs, false))
+        self.cluster.ends.iter().map(|needs| self.before(needs, false))
     }
 
     /// Who starts after whom.
     pub fn orders(&self) -> impl Iterator<Item = Before> {
-        let strict = self.cluster.needs.iter().map(move |needs| before(needs, true));
-        strict.chain(self.cluster.turns.iter().map(move |needs| before(needs, false)))
+        let strict = self.cluster.needs.iter().map(move |needs| self.before(needs, true));
+        strict.chain(self.cluster.turns.iter().map(move |needs| self.before(needs, false)))
     }
-}
 
-fn before(needs: &Needs, is_strict: bool) -> Before {
-    Before {
-        first: needs.first.0,
-        first_promoted: needs.promoted,
-        then: needs.then.0,
-        then_promoted: needs.then_promoted,
-        is_strict,
-        and_back: needs.and_back,
-        choice: needs.choice,
+    fn before(&self, needs: &Needs, is_strict: bool) -> Before {
+        let position = |(unit, member): (usize, Option<usize>)| Some(member? - self.cluster.pieces[unit].members.start);
+        Before {
+            first: needs.first.0,
+            first_promoted: needs.promoted,
+            first_member: position(needs.first),
+            then: needs.then.0,
+            then_member: position(needs.then).unwrap_or(0),
+            then_promoted: needs.then_promoted,
+            is_strict,
+            and_back: needs.and_back,
+            choice: needs.choice,
+        }
     }
 }

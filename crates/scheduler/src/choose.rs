@@ -2,6 +2,8 @@
 
 mod by_rules;
 mod held;
+mod limit;
+mod order;
 mod since;
 pub(crate) mod unmanaged;
 mod words;
@@ -16,7 +18,7 @@ use hearth_graph::Management;
 use hearth_types::{Admission, AutoFailback, GroupId, GroupSpec, NodeName, OpAction, ResourceId};
 
 use crate::verdict::{General, Obstacle, obstacle_by};
-use crate::wanted::{Wish, Wishes, wishes};
+use crate::wanted::{Demand, Wishes, demands, missing, wishes};
 use crate::{Alive, Alternative, Cause, Placement, Plan, Planned};
 use words::{first_reason, nobody, nobody_else};
 
@@ -95,8 +97,8 @@ impl<'a> Planner<'a> {
         self.prepare(None);
         // A copy of it shares everything.
         let model = self.record.model.clone();
-        for group in &model.groups {
-            let placement = self.place(group);
+        for (group, demand) in model.groups.iter().zip(demands(&self.record, self.view, &self.wishes)) {
+            let placement = self.place(group, demand);
             self.plan.placements.push(placement);
         }
         self.plan
@@ -153,7 +155,7 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn place(&mut self, group: &GroupSpec) -> Placement {
+    fn place(&mut self, group: &GroupSpec, demand: Demand) -> Placement {
         let candidates = self.candidates(group);
         let (reason, blocked) = self.decide(group, &candidates);
         let node = self.record.assignments.get(&group.id).map(|assignment| assignment.node.clone());
@@ -179,7 +181,8 @@ impl<'a> Planner<'a> {
             None => candidates.iter().any(says),
         };
         let reason = self.as_of_now(group, reason);
-        Placement { group: group.id.clone(), reason, node, alternatives, blocked, says_way_out }
+        let waits_for = wish.and_then(|wish| missing(wish, &wishes, self.included(group))).map(|it| it.group.clone());
+        Placement { group: group.id.clone(), reason, node, alternatives, blocked, says_way_out, demand, waits_for }
     }
 
     /// Why it is where it will be, and what it waits for.
@@ -193,6 +196,9 @@ impl<'a> Planner<'a> {
         if let Some(it) = self.record.migration_of(&group.id).filter(|it| it.is_under_way()) {
             let way = format!("it moves from {} to {} while it runs", it.from, it.to);
             return (self.reason_of(group), Some(way));
+        }
+        if let Some(outcome) = self.keep_disabled(group, current.as_ref()) {
+            return outcome;
         }
         if let Some(held) = self.held(group, current.as_ref()) {
             return self.hold(group, current.as_ref(), held);
@@ -228,10 +234,9 @@ impl<'a> Planner<'a> {
         all.extend(others.map(|(at, node)| candidate(node, Some(at), preferred.len())));
         // Rather a node that flaps than none.
         if !self.view.quarantined.is_empty() && all.iter().all(|candidate| candidate.obstacle.is_some()) {
-            let view = Alive { quarantined: BTreeMap::new(), ..self.view.clone() };
             for candidate in &mut all {
-                let general = General::of(&self.record, &view, &candidate.node);
-                candidate.obstacle = obstacle_by(&general, &self.record, &view, group, &candidate.node);
+                let general = General::without_quarantine(&self.record, self.view, &candidate.node);
+                candidate.obstacle = obstacle_by(&general, &self.record, self.view, group, &candidate.node);
             }
         }
         // Rather one where it failed while it ran than none; where it is on such a one, it is started again there.
@@ -285,7 +290,7 @@ impl<'a> Planner<'a> {
             return (format!("waits: {why}"), Some(why));
         }
         let reason = choice.reason.clone();
-        match self.assign(group, choice) {
+        match self.set_limit(group, &self.extent(group, None)).and_then(|()| self.assign(group, choice)) {
             Ok(()) => (reason, None),
             Err(why) => (format!("waits: {why}"), Some(why)),
         }
@@ -307,6 +312,16 @@ impl<'a> Planner<'a> {
     }
 
     fn assign(&mut self, group: &GroupSpec, choice: Choice) -> Result<(), String> {
+        // The cluster state would accept a stateless member beside its old instance. That is meant for lost nodes only.
+        let stopping = group.resources.iter().filter(|member| member.is_stateless()).find_map(|member| {
+            let is_old = |node: &&NodeName| **node != choice.node || self.record.orphans.contains_key(&member.id);
+            let can_stop =
+                |node: &&NodeName| self.record.is_admitted(node) && !self.record.is_blocked(&member.id, node);
+            Some((&member.id, self.record.active_nodes(&member.id).filter(is_old).find(can_stop)?))
+        });
+        if let Some((member, node)) = stopping {
+            return Err(format!("{member} is being stopped on {node}"));
+        }
         let entry = Entry::Assign { group: group.id.clone(), node: choice.node, reason: choice.reason.clone() };
         self.act(entry, choice.cause, &choice.reason)
     }
@@ -321,6 +336,7 @@ impl<'a> Planner<'a> {
             return self.stay_or_go(group, wish, current);
         }
         let here = candidates.iter().find(|candidate| &candidate.node == current);
+        let limited = self.apply_overrides(group, current);
         let obstacle = here.and_then(|here| here.obstacle.clone());
         let target = match &obstacle {
             // It stays where it is until that is decided: silence is no proof of anything, probes are under way.
@@ -343,9 +359,9 @@ impl<'a> Planner<'a> {
             Some(choice) => self.move_away(group, current, choice),
             None => {
                 let trouble = obstacle.map(|obstacle| format!("{current} {}, and {}", obstacle.text, nobody_else()));
-                let missing = self.cover_members(group, current);
+                let uncovered = self.cover_members(group, current);
                 let refused = self.unmet_request(group, current);
-                (self.reason_of(group), trouble.or(missing).or(refused))
+                (self.reason_of(group), trouble.or(limited).or(uncovered).or(refused))
             }
         }
     }
@@ -389,11 +405,11 @@ impl<'a> Planner<'a> {
 
     /// Members that came in since, or whose stop was reported while they should run, need a new assignment.
     fn cover_members(&mut self, group: &GroupSpec, node: &NodeName) -> Option<String> {
-        let missing = group.resources.iter().find(|member| {
+        let uncovered = self.record.included_members(group).iter().find(|member| {
             self.record.flag(&member.id, node).is_none()
                 && self.record.failure_count(&member.id, node, OpAction::Start) == 0
         })?;
-        let reason = format!("{} is to run there too", missing.id);
+        let reason = format!("{} is to run there too", uncovered.id);
         // Why the group is there has not changed.
         let entry = Entry::Assign { group: group.id.clone(), node: node.clone(), reason: self.reason_of(group) };
         self.act(entry, Cause::Member, &reason).err()
@@ -445,43 +461,6 @@ impl<'a> Planner<'a> {
             None => (Cause::Placed, first_reason(first, candidates)),
         };
         Some(Choice { node: first.node.clone(), cause, reason })
-    }
-
-    /// What speaks against a node that does not have the group. `reach`: how many ping targets the best one reaches; `rank`:
-    /// that of the node that has it.
-    fn against(
-        &self,
-        group: &GroupSpec,
-        wish: Option<&Wish>,
-        candidate: &Candidate,
-        reach: u16,
-        rank: usize,
-    ) -> String {
-        if let Some(obstacle) = &candidate.obstacle {
-            return obstacle.text.clone();
-        }
-        if let Some(wish) = wish {
-            let wins = |placement: &&RequestedPlacement| wish.node.as_ref().is_some_and(|node| placement.allows(node));
-            return match self.record.placements.get(&group.id).filter(wins) {
-                Some(placement) if !placement.allows(&candidate.node) => format!("could run it; {} wins", placement.by),
-                _ => by_rules::outscored(wish, candidate.at),
-            };
-        }
-        if candidate.pings < reach {
-            return format!("reaches {} ping targets, another reaches {reach}", candidate.pings);
-        }
-        let is_assigned = self.record.assignments.contains_key(&group.id);
-        if !is_assigned && let Err(rejection) = self.record.check_exclusive(group, &candidate.node) {
-            return format!("waits: {}", rejection.plain());
-        }
-        if let Some(placement) = self.record.placements.get(&group.id) {
-            return format!("could run it; {} wins", placement.by);
-        }
-        match is_assigned {
-            true if candidate.rank < rank => "could run it and is preferred; auto_failback is off".into(),
-            true => "could run it; is not preferred".into(),
-            false => "could run it".into(),
-        }
     }
 }
 

@@ -16,6 +16,8 @@ use hearth_types::{GroupId, OnFail};
 pub struct Course {
     by: Option<(Record, Alive)>,
     wishes: Arc<Wishes>,
+    /// The promoted roles that have a node to go to. They may be waiting for any group that is starting.
+    promotions: Vec<GroupId>,
 }
 
 /// Where resources.crm wishes every group by one record: the part of a plan that costs what is there.
@@ -77,20 +79,23 @@ impl Course {
         let stands = !view.rules.is_empty() && concerned.as_ref().is_some_and(|groups| self.stands(record, groups));
         self.by = Some((record.clone(), view.clone()));
         let Some(mut concerned) = concerned else {
-            self.wishes = place();
+            self.renew(record, place());
             return None;
         };
         if view.rules.is_empty() {
             return Some(concerned);
         }
         let changed = match stands {
-            true => see_again(record, Arc::make_mut(&mut self.wishes), &concerned),
-            false => self.renew(place()),
+            true => see_again(record, view, Arc::make_mut(&mut self.wishes), &concerned),
+            false => self.renew(record, place()),
         };
         concerned.extend(changed);
         let around = |wish: &Wish| wish.behind.iter().chain(&wish.ahead).cloned().collect::<Vec<_>>();
         let neighbours: Vec<GroupId> = concerned.iter().filter_map(|id| self.wishes.get(id)).flat_map(around).collect();
         concerned.extend(neighbours);
+        if !concerned.is_empty() {
+            concerned.extend(self.promotions.iter().cloned());
+        }
         Some(concerned)
     }
 
@@ -112,10 +117,14 @@ impl Course {
     }
 
     /// Gives the groups of which something else is wished than before.
-    fn renew(&mut self, next: Arc<Wishes>) -> Vec<GroupId> {
+    fn renew(&mut self, record: &Record, next: Arc<Wishes>) -> Vec<GroupId> {
         let is_other =
             |(id, wish): &(&GroupId, &Wish)| !self.wishes.get(*id).is_some_and(|was| was.says_the_same(wish));
         let changed = next.iter().filter(is_other).map(|(id, _)| id.clone()).collect();
+        let is_due = |(id, wish): &(&GroupId, &Wish)| {
+            !wish.instances.is_empty() && wish.node.is_some() && !record.assignments.contains_key(id)
+        };
+        self.promotions = next.iter().filter(is_due).map(|(id, _)| id.clone()).collect();
         self.wishes = next;
         changed
     }

@@ -31,6 +31,7 @@ use serde::{Deserialize, Serialize};
 pub use course::{Course, Wished};
 pub use foreign::ForeignAddress;
 pub use verdict::MONITOR_FAILURES;
+pub use wanted::Demand;
 
 /// What the record does not hold: who is there at this moment, as the DC sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,6 +85,8 @@ pub enum Cause {
     Witness,
     /// By resources.crm it should be elsewhere, or nowhere.
     Wished,
+    /// Its node is in standby.
+    Standby,
     /// A healed split is cleaned up.
     Confirmed,
 }
@@ -114,6 +117,10 @@ pub struct Placement {
     pub blocked: Option<String>,
     /// Whether that, or why it is nowhere, says what somebody can do about it.
     pub says_way_out: bool,
+    /// Whether it should be running.
+    pub demand: Demand,
+    /// The predecessor that it is waiting for.
+    pub waits_for: Option<GroupId>,
 }
 
 /// A node that does not have a group.

@@ -3,7 +3,7 @@
 use alloc::format;
 use alloc::string::String;
 use hearth_cib::{Failure, MemberState, Record};
-use hearth_types::{GroupSpec, NodeName, OnFail, OpAction, ResourceSpec};
+use hearth_types::{FailureScope, GroupSpec, NodeName, OnFail, OpAction, ResourceSpec};
 
 use crate::{Alive, Cause, foreign};
 
@@ -56,21 +56,30 @@ pub(crate) struct General {
 
 impl General {
     pub(crate) fn of(record: &Record, view: &Alive, name: &NodeName) -> General {
+        let general = General::without_quarantine(record, view, name);
+        let quarantine = || view.quarantined.get(name).and_then(|why| wait(why.as_str()));
+        General { worn: general.worn.or_else(quarantine), ..general }
+    }
+
+    /// Evaluates a node as if it were not quarantined. A quarantine only keeps new groups away.
+    pub(crate) fn without_quarantine(record: &Record, view: &Alive, name: &NodeName) -> General {
         let never = match record.nodes.get(name) {
             None => wait("is not in ha.cf"),
             Some(_) if record.model.is_witness(name) => leave_at_once(Cause::Witness, "is a witness"),
             Some(_) => None,
         };
-        let worn = match on_standby(record, view, name) {
-            Some(text) => leave(Cause::MonitorFailed, text).map(Obstacle::with_way_out),
-            None => view.quarantined.get(name).and_then(|why| wait(why.as_str())),
-        };
-        General { never, now: now(record, view, name), worn }
+        let worn = on_standby(record, view, name).and_then(|text| leave(Cause::MonitorFailed, text));
+        General { never, now: now(record, view, name), worn: worn.map(Obstacle::with_way_out) }
     }
 
     /// Whether it is there for whatever it has.
     pub(crate) fn lets_run(&self) -> bool {
         self.never.is_none() && self.now.is_none()
+    }
+
+    /// Returns true if the node can start and stop resources now, even if it should give them up.
+    pub(crate) fn can_act(&self) -> bool {
+        self.now.as_ref().is_none_or(|obstacle| obstacle.leave.is_some())
     }
 
     /// What of the group failed there that people want to see first, whatever else is true of the node.
@@ -133,6 +142,9 @@ fn now(record: &Record, view: &Alive, name: &NodeName) -> Option<Obstacle> {
     if !node.probed {
         return wait("is still checking what runs there");
     }
+    if record.overrides.standby.contains_key(name) {
+        return leave_at_once(Cause::Standby, "is in standby");
+    }
     None
 }
 
@@ -145,17 +157,18 @@ fn of_group(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -
     if let Some(text) = waits_for_people(record, view, group, name) {
         return wait(text).map(Obstacle::with_way_out);
     }
-    if let Some(text) = group.resources.iter().find_map(|member| foreign::conflict(record, view, &member.id, name)) {
+    let members = record.overrides.enabled_members(group);
+    if let Some(text) = members.iter().find_map(|member| foreign::conflict(record, view, &member.id, name)) {
         return leave(Cause::Carrier, text).map(Obstacle::with_way_out);
     }
     let failed = |action| {
         let of = move |member: &ResourceSpec| (member.id.clone(), name.clone(), action);
-        group.resources.iter().filter_map(move |member| Some((member, record.failures.get(&of(member))?)))
+        members.iter().filter_map(move |member| Some((member, record.failures.get(&of(member))?)))
     };
     if let Some((member, failure)) = failed(OpAction::Start).next() {
         return leave(Cause::StartFailed, format!("could not start {}{}", member.id, said(&failure.message)));
     }
-    let mut unable = group.resources.iter().filter(|member| node.unservable.contains(&member.id));
+    let mut unable = members.iter().filter(|member| node.unservable.contains(&member.id));
     if let Some(member) = unable.clone().find(|member| member.address().is_some()) {
         return leave(Cause::Carrier, format!("has no carrier for {}", member.id));
     }
@@ -164,6 +177,14 @@ fn of_group(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -
         return wait(format!("lacks {}", member.agent));
     }
     // From here on it could run there, and only another node is better.
+    let is_hard = |(member, failure): &(&ResourceSpec, &Failure)| {
+        member.failure_scope(failure.code) != FailureScope::Instance
+            && view.failing.on_fail(&member.id) != OnFail::Ignore
+    };
+    if let Some((member, failure)) = failed(OpAction::Monitor).find(is_hard) {
+        let text = format!("had {} fail with an error that a restart cannot fix{}", member.id, said(&failure.message));
+        return leave(Cause::MonitorFailed, text);
+    }
     let is_worn = |(member, failure): &(&ResourceSpec, &Failure)| {
         failures_allowed(view, member).is_some_and(|allowed| failure.count >= allowed)
     };

@@ -318,6 +318,7 @@ impl Layout {
             rules: Default::default(),
             failing: self.failing.clone(),
             mounts: Default::default(),
+            names: Default::default(),
             keys: Keys { signing: 1, keys: BTreeMap::new() },
         };
         let Some(file) = self.crm.get(variant) else { return config };

@@ -46,7 +46,9 @@ impl World {
     pub(crate) fn look(&mut self, look: Look) {
         let (machine, id) = (&self.site.machines[look.node], &look.spec.id);
         let is_newest = self.site.watched.get(&(look.node, id.clone())) == Some(&look.key);
-        let busy = machine.ops.values().any(|op| op.run == look.run && op.spec.id == *id);
+        // As in hearthd, every operation except a notification ends the recurring monitor.
+        let busy =
+            machine.ops.values().any(|op| op.run == look.run && op.spec.id == *id && op.action != OpAction::Notify);
         if machine.run != look.run || !is_newest || busy {
             return;
         }

@@ -51,6 +51,16 @@ impl ResourceSpec {
         self.args.iter().any(|arg| arg.starts_with(META) && !arg.starts_with(MIGRATES))
     }
 
+    /// Returns true if the resource runs on one node, but may start elsewhere while a lost node could still be running it.
+    pub fn is_stateless(&self) -> bool {
+        self.owns.is_empty() && !self.is_copy()
+    }
+
+    /// Returns the name that the configuration gives the resource. All instances and roles of a clone share it.
+    pub fn primitive(&self) -> &str {
+        if self.is_copy() { plain_name(self.id.as_str()).0 } else { self.id.as_str() }
+    }
+
     /// The same with what its agent is told of a live migration (R-TAKE-11).
     #[must_use]
     pub fn on_its_way(&self, from: &str, to: &str) -> ResourceSpec {

@@ -1,11 +1,40 @@
 //! What follows when a resource fails while it runs, as people wrote it.
 
-use crate::ResourceId;
+use crate::{ResourceId, ResourceKind, ResourceSpec, ScriptName};
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use core::fmt;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
+
+/// Where a failure is expected to repeat itself, according to the agent's exit code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureScope {
+    /// In this instance only, so a restart may help. OCF calls this a soft error.
+    Instance,
+    /// On this node (a hard error).
+    Node,
+    /// On every node (a fatal error).
+    Cluster,
+}
+
+impl ResourceSpec {
+    /// Returns true if an external OCF agent runs the resource.
+    pub fn is_ocf(&self) -> bool {
+        self.kind == ResourceKind::Script && matches!(ScriptName::of(&self.agent), ScriptName::Ocf { .. })
+    }
+
+    /// Returns the scope of a failed action. Only the exit codes of OCF agents have such a meaning.
+    pub fn failure_scope(&self, code: Option<i32>) -> FailureScope {
+        match code.filter(|_| self.is_ocf()) {
+            // OCF_ERR_ARGS, OCF_ERR_UNIMPLEMENTED, OCF_ERR_PERM and OCF_ERR_INSTALLED.
+            Some(2..=5) => FailureScope::Node,
+            // OCF_ERR_CONFIGURED.
+            Some(6) => FailureScope::Cluster,
+            _ => FailureScope::Instance,
+        }
+    }
+}
 
 /// What is done about it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

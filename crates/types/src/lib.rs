@@ -28,7 +28,7 @@ pub use alert::AlertId;
 pub use claim::{ClaimHolder, ClaimWant};
 pub use copies::{copy_name, plain_name, promoted_name};
 pub use epoch::{Admission, AssignmentId, EpochName, Incarnation, Index, MessageNumber, PermitKind};
-pub use failing::{Failing, FailurePolicy, OnFail};
+pub use failing::{Failing, FailurePolicy, FailureScope, OnFail};
 pub use fence::{FenceId, FenceTask};
 pub use node::{LinkId, NodeIdentity, NodeName};
 pub use op::{OpAction, OpId, OpOptions, OpOutcome, OpRequest, OpResult};
@@ -46,4 +46,4 @@ pub const OLDEST_WIRE_VERSION: u8 = 1;
 /// Newest wire version of the first release: every daemon that is met reads it.
 pub const RELEASED_WIRE_VERSION: u8 = 4;
 /// Newest wire version that this code reads and writes. What each one brought stands in `docs/operations.md`.
-pub const NEWEST_WIRE_VERSION: u8 = 5;
+pub const NEWEST_WIRE_VERSION: u8 = 6;

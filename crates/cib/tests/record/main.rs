@@ -10,5 +10,6 @@ mod leases;
 mod maintenance;
 mod members;
 mod migration;
+mod overrides;
 mod random;
 mod rules;

@@ -40,6 +40,8 @@ fn kind(entry: &Entry) -> &'static str {
         Entry::Assign { .. } => "assign",
         Entry::Migrate { .. } => "migrate",
         Entry::Unassign { .. } => "unassign",
+        Entry::Limit { .. } => "limit",
+        Entry::Override { .. } => "override",
         Entry::Report(_) => "report",
         Entry::Standing { .. } => "standing",
         Entry::Attributes { .. } => "attributes",
@@ -55,7 +57,7 @@ fn kind(entry: &Entry) -> &'static str {
     }
 }
 
-const KINDS: usize = 31;
+const KINDS: usize = 33;
 
 fn attribute(of: Holder) -> Vec<AttributeChange> {
     vec![AttributeChange { of, name: "x".into(), value: Some("1".into()) }]
@@ -134,6 +136,8 @@ fn entries(it: &Cluster) -> Vec<(&'static str, Entry)> {
         ("", Entry::Failback { request: request(1), groups: vec!["10.0.0.1".into()], by: "root".into() }),
         ("", Entry::Clear { request: request(1), subject: ClearSubject::All }),
         ("it", maintain(request(1))),
+        ("standby", Entry::Override { request: request(1), change: Override::Standby(name()), by: "root".into() }),
+        ("", Entry::Limit { group: "10.0.0.1".into(), from: Some("web".into()), reason: "test".into() }),
         ("", rewrite(request(1))),
         ("of it", Entry::Aged { resource: "web".into(), node: name(), action: OpAction::Start, index: it.0.applied }),
         ("that it cannot speak", Entry::RaiseWire { version: it.0.wire_version + 1, stated: speaks(9) }),

@@ -36,6 +36,8 @@ pub(crate) struct File {
     pub(crate) defaults: Defaults,
     pub(crate) auto_failback: AutoFailback,
     pub(crate) unchecked: Vec<(String, bool, Range<usize>)>,
+    /// The resources that `stateless` names, each with its location.
+    pub(crate) stateless: Vec<(String, Range<usize>)>,
     /// What follows when something fails, in the order of the lines.
     pub(crate) failing: Vec<failing::Line>,
     pub(crate) times: BTreeMap<&'static str, (Duration, Range<usize>)>,
@@ -199,6 +201,7 @@ fn blank(local: NodeName) -> File {
         defaults,
         auto_failback: AutoFailback::Off,
         unchecked: Vec::new(),
+        stateless: Vec::new(),
         failing: Vec::new(),
         times: BTreeMap::new(),
         nodes: Vec::new(),
@@ -355,6 +358,7 @@ impl Reader<'_> {
             "auto_failback" | "gate" | "unfenced_takeover" | "wait_for_all" | "realtime" | "wire_check" => {
                 self.switch(name, value, list)
             }
+            "stateless" => self.file.stateless.extend(rest.iter().map(|it| (it.text.to_owned(), it.span.clone()))),
             "tiebreaker" => self.tiebreaker(value, rest),
             "rtprio" | "debug" => match (name.text, value.text.parse::<u8>()) {
                 ("rtprio", Ok(number)) if (1..=99).contains(&number) => self.file.cluster.rtprio = number,

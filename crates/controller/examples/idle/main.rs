@@ -293,6 +293,7 @@ fn config(local: usize, count: usize) -> Config {
         graph: Default::default(),
         failing: Default::default(),
         mounts: Default::default(),
+        names: Default::default(),
         keys: Keys { signing: 1, keys: BTreeMap::new() },
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::effects::refused;
-use crate::requests::{Goal, Requests, Wish, names};
+use crate::requests::{Goal, Requests, Wish};
 use hearth_cib::{Entry, MAINTENANCE_FROM, Maintenance, MaintenanceSubject, Record};
 use hearth_control::{MaintenanceView, Reply};
 use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId};
@@ -67,7 +67,7 @@ impl Cluster {
         if record.nodes.contains_key(&node) {
             return Ok(MaintenanceSubject::Node(node));
         }
-        names::find(record, name).map(|found| MaintenanceSubject::Group(found.group().id.clone()))
+        self.find(record, name).map(|found| MaintenanceSubject::Group(found.group().id.clone()))
     }
 
     /// Whether this node of two could decide again if it fenced the other one.
@@ -99,6 +99,10 @@ impl Cluster {
 
     /// What to do where a group would not move to any of `others`: to end the maintenance of one that is there, if it has one.
     pub(crate) fn way_to_move(&self, others: &BTreeSet<NodeName>) -> String {
+        let mut standby = self.ledger.record().into_iter().flat_map(|record| record.overrides.standby.keys());
+        if let Some(node) = standby.find(|node| others.contains(*node)) {
+            return format!("first `hearth node online {node}`");
+        }
         let mut resting = self.ledger.record().into_iter().flat_map(|record| record.maintenance.nodes.keys());
         match resting.find(|node| others.contains(*node) && (**node == self.local || self.members.is_alive(node))) {
             Some(node) => format!("first {}", way_out(&MaintenanceSubject::Node(node.clone()))),

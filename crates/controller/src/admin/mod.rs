@@ -4,6 +4,7 @@ pub(crate) mod change_nodes;
 mod fence;
 pub(crate) mod maintenance;
 mod move_groups;
+pub(crate) mod overrides;
 mod release;
 mod reload;
 pub(crate) mod rewrite;
@@ -17,7 +18,7 @@ use crate::effects::event::STOPPING;
 use crate::effects::{Effects, refused};
 use crate::epoch::EpochState;
 use crate::lease::Lease;
-use crate::requests::names::{self, Named};
+use crate::requests::names::Named;
 use crate::requests::{Goal, Requests, Wish};
 use hearth_cib::{ClearSubject, Entry, Record};
 use hearth_control::{Reply, Which};
@@ -42,7 +43,7 @@ impl Cluster {
         let named = match which {
             Which::Groups(names) => names
                 .iter()
-                .map(|name| Ok(names::find(record, name)?.group().id.clone()))
+                .map(|name| Ok(self.find(record, name)?.group().id.clone()))
                 .collect::<Result<Vec<GroupId>, Reply>>()?,
             _ => Vec::new(),
         };
@@ -83,7 +84,7 @@ impl Cluster {
     pub(crate) fn subject_named(&self, fx: &Effects, name: String) -> String {
         let known =
             fx.events.latest_of(&name).is_some() || self.config.cluster.nodes.iter().any(|it| it.as_str() == name);
-        let found = self.ledger.record().filter(|_| !known).and_then(|record| names::find(record, &name).ok());
+        let found = self.ledger.record().filter(|_| !known).and_then(|record| self.find(record, &name).ok());
         match found {
             Some(Named::Group(group)) => group.id.to_string(),
             Some(Named::Resource(_, resource)) => resource.id.to_string(),
@@ -109,6 +110,16 @@ impl Cluster {
             halted: false,
         });
     }
+}
+
+/// Returns the node of that name, or a refusal that lists the nodes.
+fn known_node(record: &Record, name: &str) -> Result<NodeName, Reply> {
+    let node = NodeName::new(name);
+    if record.node_order.contains(&node) {
+        return Ok(node);
+    }
+    let nodes: Vec<&str> = record.node_order.iter().map(NodeName::as_str).collect();
+    Err(refused(format!("there is no node {node}; there are: {}", nodes.join(", ")), None, false))
 }
 
 /// The record, if it can be changed now; else why not and the way out.
@@ -322,7 +333,7 @@ impl Requests {
         record: &Record,
         subject: Option<&str>,
     ) -> Result<Wish, Reply> {
-        let subject = match subject.map(|name| names::find(record, name)).transpose()? {
+        let subject = match subject.map(|name| cluster.find(record, name)).transpose()? {
             None => ClearSubject::All,
             Some(Named::Group(group)) => ClearSubject::Group(group.id.clone()),
             Some(Named::Resource(_, resource)) => ClearSubject::Resource(resource.id.clone()),

@@ -3,7 +3,6 @@
 use crate::admin::Moves;
 use crate::cluster::Cluster;
 use crate::effects::refused;
-use crate::requests::names;
 use hearth_cib::Record;
 use hearth_control::Reply;
 use hearth_types::{GroupId, NodeName, promoted_name};
@@ -17,12 +16,7 @@ impl Cluster {
         from: Option<&str>,
         to: Option<String>,
     ) -> Result<Moves, Reply> {
-        let known = |name: &str| {
-            let node = NodeName::new(name);
-            let nodes: Vec<&str> = record.node_order.iter().map(NodeName::as_str).collect();
-            let missing = || refused(format!("there is no node {node}; there are: {}", nodes.join(", ")), None, false);
-            if record.node_order.contains(&node) { Ok(node) } else { Err(missing()) }
-        };
+        let known = |name: &str| super::known_node(record, name);
         let to = to.as_deref().map(known).transpose()?;
         if let Some(to) = to.as_ref().filter(|to| record.model.is_witness(to) || !record.is_admitted(to)) {
             let why = if record.model.is_witness(to) { "is a witness and runs nothing" } else { "is offline" };
@@ -41,7 +35,7 @@ impl Cluster {
         let right = GroupId::from(promoted_name(name, 0));
         let group = match record.model.group(&right) {
             Some(group) => group.id.clone(),
-            None => names::find(record, name)?.group().id.clone(),
+            None => self.find(record, name)?.group().id.clone(),
         };
         let Some(current) = node_of(&group) else {
             let help = format!("`hearth why {group}` says why");

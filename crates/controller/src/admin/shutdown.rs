@@ -24,9 +24,8 @@ const LET_IN_WITHIN: u32 = 4;
 const STOPPED: &str = "hint-stopped";
 
 impl Cluster {
-    /// Whether somebody can take over what runs here.
-    fn has_successor(&self) -> bool {
-        let stays = |(name, peer): (&NodeName, &PeerView)| peer.is_alive() && !self.leaving.contains(name);
+    /// Returns true if this node can still agree on changes with others.
+    fn can_agree_with_peers(&self) -> bool {
         let agrees = match self.protocol() {
             Protocol::Single => false,
             Protocol::Pair(_) => {
@@ -34,7 +33,7 @@ impl Cluster {
             }
             Protocol::Majority => self.has_quorum() && self.ledger.takes_part(),
         };
-        agrees && self.disk_failed.is_none() && self.members.peers().any(stays)
+        agrees && self.disk_failed.is_none() && self.members.peers().any(|(_, peer)| peer.is_alive())
     }
 
     fn is_given_something(&self) -> bool {
@@ -84,7 +83,9 @@ impl Cluster {
 /// How an orderly stop stands.
 pub(crate) struct Leaving {
     /// Whether somebody can take over what runs here.
-    pub has_successor: bool,
+    has_successor: bool,
+    /// Whether the DC stops the resources here one by one. Otherwise this node stops them all at once.
+    pub follows_plan: bool,
     /// Whether this node still counts as one of the cluster.
     is_missed: bool,
 }
@@ -92,12 +93,16 @@ pub(crate) struct Leaving {
 impl Agreement {
     /// Says to whom it concerns that this node wants to leave, as long as somebody can take over what runs here.
     pub(crate) fn ask_to_leave(&mut self, cluster: &Cluster, now: Timestamp, shutdown: &mut Shutdown) -> Leaving {
-        let has_successor = cluster.has_successor() && !cluster.stays_outside(now, shutdown.since);
+        let can_agree = cluster.can_agree_with_peers() && !cluster.stays_outside(now, shutdown.since);
+        let stays = |(name, peer): (&NodeName, &PeerView)| peer.is_alive() && !cluster.leaving.contains(name);
+        let has_successor = can_agree && cluster.members.peers().any(stays);
         let is_given_something = cluster.is_given_something();
+        // Orders across nodes also hold when all nodes are stopping.
+        let follows_plan = has_successor || (can_agree && is_given_something && !cluster.config.rules.is_empty());
         let repeat = if is_given_something { REPEAT_SOON } else { REPEAT };
         // While all nodes are stopping, a new DC must still learn of this one, or it renews the assignments without end.
         let dc_must_know = is_given_something && cluster.is_many() && cluster.has_quorum() && !cluster.ledger.is_dc();
-        if (has_successor || dc_must_know) && now.since(shutdown.said_at) >= repeat {
+        if (follows_plan || dc_must_know) && now.since(shutdown.said_at) >= repeat {
             shutdown.said_at = now;
             if let Some(peer) = cluster.peer().filter(|_| cluster.ledger.is_dc()) {
                 // It decides alone as soon as this node does not vote any more, and must know by then.
@@ -114,7 +119,7 @@ impl Agreement {
                 cluster.ledger.is_voting() && cluster.ledger.record().is_some_and(|record| record.voters.len() > 1)
             }
         };
-        Leaving { has_successor, is_missed }
+        Leaving { has_successor, follows_plan, is_missed }
     }
 }
 

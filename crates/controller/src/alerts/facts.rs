@@ -15,7 +15,8 @@ impl Cluster {
         let claimed = self.members.peer(node).and_then(|peer| peer.last_heartbeat.as_ref());
         let says_so = claimed.is_some_and(|claimed| claimed.status == hearth_wire::NodeStatus::Leaving);
         let left = record.nodes.get(node).is_none_or(|node| node.member == MemberState::Left);
-        left || says_so || self.leaving.contains(node) || record.model.is_witness(node)
+        let runs_nothing = record.model.is_witness(node) || record.overrides.standby.contains_key(node);
+        left || says_so || self.leaving.contains(node) || runs_nothing
     }
 
     fn failure(&self, resource: &ResourceId, action: OpAction, code: Option<i32>) -> AlertKind {
@@ -60,6 +61,15 @@ impl Alerts {
                 self.note_assigned(cluster, group, node, reason)
             }
             Entry::Clear { .. } => self.facts.failed.clear(),
+            // Wherever a disabled group starts later, that is no takeover.
+            Entry::Unassign { group, .. } => {
+                let is_disabled = |record: &Record| {
+                    record.model.group(group).is_some_and(|it| record.overrides.enabled_members(it).is_empty())
+                };
+                if cluster.ledger.record().is_some_and(is_disabled) {
+                    self.facts.homes.remove(group);
+                }
+            }
             Entry::Report(report) => self.alert_report(cluster, now, report),
             _ => {}
         }
@@ -110,7 +120,11 @@ impl Alerts {
                 self.facts.failed.remove(&(resource.clone(), node.clone()));
                 return self.alert_taken(cluster, now, resource);
             }
-            ReportKind::Stopped | ReportKind::NotRunning | ReportKind::Running | ReportKind::Sent => return,
+            ReportKind::Stopped
+            | ReportKind::NotRunning
+            | ReportKind::Running
+            | ReportKind::Sent
+            | ReportKind::Stale => return,
             ReportKind::MigrationFailed { code, message } => (OpAction::MigrateTo, *code, message),
             ReportKind::StartFailed { code, message } => (OpAction::Start, *code, message),
             ReportKind::StopFailed { code, message } => (OpAction::Stop, *code, message),
@@ -134,7 +148,7 @@ impl Alerts {
         let Some(taking) = self.facts.taking.get(&group.id) else { return };
         let runs =
             |id: &ResourceId| record.states.get(&(id.clone(), taking.to.clone())) == Some(&ResourceState::Started);
-        if !group.resources.iter().all(|member| runs(&member.id)) {
+        if !record.overrides.enabled_members(group).iter().all(|member| runs(&member.id)) {
             return;
         }
         let group = group.id.clone();

@@ -5,7 +5,7 @@ use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::Effects;
 use crate::fencing::losses::called_off;
-use hearth_cib::{Entry, MaintenanceSubject, Rejection, ReportKind};
+use hearth_cib::{Entry, MaintenanceSubject, Override, Rejection, ReportKind};
 use hearth_types::fence::reset::reset_within;
 use hearth_types::{GroupId, NodeName, ResourceId, Timestamp};
 use std::collections::BTreeSet;
@@ -106,6 +106,8 @@ impl Cluster {
             Entry::Unassign { group, reason } => {
                 (Severity::Info, "group-unassigned", group.to_string(), format!("{group} is to stop: {reason}."))
             }
+            Entry::Limit { group, from, reason } => limited(group, from.as_ref(), reason),
+            Entry::Override { change, by, .. } => overridden(change, by),
             Entry::Report(report) => return self.note_report(fx, now, report),
             Entry::Move { by, groups, .. } => {
                 let names: Vec<String> = groups.iter().map(ToString::to_string).collect();
@@ -161,6 +163,9 @@ impl Cluster {
             ReportKind::Started => (Severity::Info, "resource-started", format!("{resource} runs on {node}.")),
             ReportKind::Stopped => (Severity::Info, "resource-stopped", format!("{resource} is stopped on {node}.")),
             ReportKind::NotRunning => return,
+            ReportKind::Stale => {
+                (Severity::Info, "resource-restarting", format!("{resource} is being restarted on {node}."))
+            }
             ReportKind::Sent => (Severity::Info, "resource-sent", format!("{resource} has left {node}, and runs on.")),
             ReportKind::MigrationFailed { message, .. } => {
                 let text = format!("{resource} could not move while it runs ({node}): {message}");
@@ -198,6 +203,25 @@ fn configured(groups: usize) -> (Severity, &'static str, String, String) {
 fn migrates(group: &GroupId, node: &NodeName, reason: &str) -> (Severity, &'static str, String, String) {
     let text = format!("{group} is to move to {node} while it runs: {reason}.");
     (Severity::Info, "group-assigned", group.to_string(), text)
+}
+
+fn limited(group: &GroupId, from: Option<&ResourceId>, reason: &str) -> (Severity, &'static str, String, String) {
+    let text = match from {
+        Some(from) => format!("{group} will not run from {from} on: {reason}."),
+        None => format!("All members of {group} can run again."),
+    };
+    (Severity::Info, "group-limited", group.to_string(), text)
+}
+
+fn overridden(change: &Override, by: &str) -> (Severity, &'static str, String, String) {
+    let (name, subject) = match change {
+        Override::Standby(node) => ("node-standby", node.as_str()),
+        Override::Online(node) => ("node-online", node.as_str()),
+        Override::Disable(_) => ("resource-disabled", "record"),
+        Override::Enable(_) => ("resource-enabled", "record"),
+        Override::Restart(_) => ("restart-requested", "record"),
+    };
+    (Severity::Info, name, subject.to_owned(), format!("{by} ran `hearth {change}`."))
 }
 
 fn off(node: &NodeName, how: &str) -> (Severity, &'static str, String, String) {

@@ -3,8 +3,8 @@
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::dc::flap_damping::FlapDamping;
-use hearth_cib::{Entry, FORGETS_FROM, Record};
-use hearth_types::{Index, NodeName, OpAction, ResourceId, Timestamp};
+use hearth_cib::{Assignment, Entry, FORGETS_FROM, Record};
+use hearth_types::{FailureScope, GroupSpec, Index, NodeName, OpAction, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -16,6 +16,8 @@ const AGAIN: Duration = Duration::from_secs(10);
 const LATE_RARELY: Duration = Duration::from_secs(60);
 /// Longest pause before something that was started and failed is tried again where no node runs it.
 const RARELY: Duration = Duration::from_secs(300);
+/// The pause before another node is tried for a group whose first members are running.
+const HOURLY: Duration = Duration::from_secs(3600);
 
 /// One failure of the record, and since when this node knows of it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -96,19 +98,45 @@ impl Cluster {
     /// Between two tries of what no node has; none: one has it, and it is not tried again.
     fn longest_pause(&self, resource: &ResourceId, node: &NodeName) -> Option<Duration> {
         let record = self.ledger.record().filter(|record| record.wire_version >= FORGETS_FROM)?;
-        let (group, _) = record.model.resource(resource)?;
-        let failed =
-            |at: &NodeName| group.resources.iter().any(|it| record.failure_count(&it.id, at, OpAction::Start) > 0);
+        let (group, spec) = record.model.resource(resource)?;
         // Nor is what people want to see first, while its node is away.
         let waits = self.config.failing.on_fail(resource).waits_for_people()
             && record.failure_count(resource, node, OpAction::Monitor) > 0;
-        if waits || record.assignments.get(&group.id).is_some_and(|at| !failed(&at.node)) {
+        let has_node = |at: &Assignment| !has_failed_start(record, group, &at.node) && !record.is_excluded(resource);
+        // A fatal error stops every instance of a clone, so each retry would start and stop the healthy ones.
+        let is_fatal = |action| {
+            let failure = record.failures.get(&(resource.clone(), node.clone(), action));
+            failure.is_some_and(|it| spec.failure_scope(it.code) == FailureScope::Cluster)
+        };
+        let is_fatal =
+            self.config.graph.edges(spec).is_some() && [OpAction::Start, OpAction::Monitor].into_iter().any(is_fatal);
+        if waits || is_fatal || record.assignments.get(&group.id).is_some_and(has_node) {
             return None;
         }
         let failure = record.failures.get(&(resource.clone(), node.clone(), OpAction::Start));
         let was_missing = failure.is_some_and(|failure| failure.code == Some(NOT_INSTALLED));
         Some(if was_missing { LATE_RARELY } else { RARELY })
     }
+
+    /// Returns true if a retry on `node` would take the healthy first members of a failed group away from another node.
+    /// Virtual IPs alone do not count, because they serve nothing.
+    fn retry_would_interrupt(&self, resource: &ResourceId, node: &NodeName) -> bool {
+        let Some(record) = self.ledger.record().filter(|record| record.wire_version >= FORGETS_FROM) else {
+            return false;
+        };
+        let Some((group, _)) = record.model.resource(resource) else { return false };
+        let Some(at) = record.assignments.get(&group.id).map(|it| &it.node).filter(|at| *at != node) else {
+            return false;
+        };
+        let mut running = group.resources.iter().take_while(|member| record.is_started(&member.id, at));
+        (has_failed_start(record, group, at) || !record.is_started(resource, at))
+            && running.any(|member| member.address().is_none())
+    }
+}
+
+/// Returns true if a member of a group has a failed start on a node.
+fn has_failed_start(record: &Record, group: &GroupSpec, node: &NodeName) -> bool {
+    group.resources.iter().any(|member| record.failure_count(&member.id, node, OpAction::Start) > 0)
 }
 
 impl FlapDamping {
@@ -121,6 +149,9 @@ impl FlapDamping {
         resource: &ResourceId,
         node: &NodeName,
     ) -> Option<Duration> {
+        if cluster.retry_would_interrupt(resource, node) {
+            return cluster.failure_timeout(resource).or(cluster.longest_pause(resource, node).map(|_| HOURLY));
+        }
         if let Some(rarely) = cluster.longest_pause(resource, node) {
             let again = rarely.min(self.timeout(resource, node, AGAIN));
             return Some(cluster.failure_timeout(resource).map_or(again, |timeout| timeout.min(again)));

@@ -83,10 +83,11 @@ impl Resources {
     fn waits_for_disk(&self, cluster: &Cluster, record: &Record, group: &GroupSpec) -> bool {
         let runs = |id| self.executor.local_state(id) == LocalState::Started;
         let fails = || record.failures.keys().any(|(id, ..)| group.resources.iter().any(|member| member.id == *id));
+        let members = record.overrides.enabled_members(group);
         match record.assignments.get(&group.id) {
-            Some(assignment) if assignment.node == cluster.local => !group.resources.iter().all(|it| runs(&it.id)),
+            Some(assignment) if assignment.node == cluster.local => !members.iter().all(|it| runs(&it.id)),
             Some(_) => false,
-            None => !fails(),
+            None => !fails() && !members.is_empty(),
         }
     }
 }

@@ -60,7 +60,8 @@ impl Cluster {
         let able = |other: &&NodeName| {
             let here = **other == self.local || self.members.is_alive(other);
             let whole = record.check_node(other).is_ok() && !record.model.is_witness(other);
-            *other != node && here && whole && !self.leaving.contains(*other) && self.unstopped(record, other).is_none()
+            let takes_work = !self.leaving.contains(*other) && !record.overrides.standby.contains_key(*other);
+            *other != node && here && whole && takes_work && self.unstopped(record, other).is_none()
         };
         let worth_it = lost || (!self.leaving.contains(node) && record.nodes.keys().any(|other| able(&other)));
         (self.config.cluster.fencing.devices.iter().any(covered) && worth_it && known_to_all).then_some(resource)

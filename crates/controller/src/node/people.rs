@@ -2,12 +2,15 @@
 
 use crate::Severity;
 use crate::admin::change_nodes::addition;
+use crate::admin::overrides::Command;
 use crate::admin::{KNOWN_WITHIN, Moves, changeable, maintenance};
+use crate::cluster::Cluster;
 use crate::effects::refused;
 use crate::node::Node;
 use crate::peers::node_list::{founders, member_params};
 use crate::requests::{Early, Wish};
 use crate::resources::node_attributes;
+use hearth_cib::Record;
 use hearth_config::{Config, ListChange};
 use hearth_control::{Reply, Request, Which};
 use hearth_types::{NodeName, Timestamp};
@@ -82,6 +85,14 @@ impl Node {
                 let wish = self.requests.maintaining(&self.cluster, record, asked, &by);
                 self.order(now, token, wish);
             }
+            Request::NodeStandby { node, on, force, wait } => {
+                self.order_override(now, token, (wait, &by), |it, record| {
+                    it.standby_command(record, node.as_deref(), on, force)
+                });
+            }
+            Request::Resource { action, name, wait } => {
+                self.order_override(now, token, (wait, &by), |it, record| it.resource_command(record, action, &name));
+            }
             Request::Rewrite { before, text } => self.order_rewrite(now, token, (before, text, by)),
             Request::Move { name, from, to, wait } => {
                 self.order_move_of(now, token, (name, from, to, wait), &by);
@@ -136,6 +147,19 @@ impl Node {
             .and_then(|record| self.cluster.to_move(record, name.as_deref(), from.as_deref(), to));
         let wish =
             moves.and_then(|moves| self.requests.moving(&self.cluster, &self.dc, moves, format!("move by {by}"), wait));
+        self.order(now, token, wish);
+    }
+
+    fn order_override(
+        &mut self,
+        now: Timestamp,
+        token: u64,
+        (wait, by): (bool, &str),
+        validate: impl FnOnce(&Cluster, &Record) -> Result<Command, Reply>,
+    ) {
+        let command =
+            changeable(&self.cluster, &self.lease, &self.epoch).and_then(|record| validate(&self.cluster, record));
+        let wish = command.and_then(|command| self.requests.overriding(&self.cluster, command, wait, by));
         self.order(now, token, wish);
     }
 
@@ -212,7 +236,8 @@ impl Node {
                 Some(_) => self.requests.early.push(early),
             }
         }
-        self.requests.answer(&mut self.cluster, &mut self.agreement, &mut self.fx, now);
+        self.requests
+            .answer(&mut self.cluster, &mut self.agreement, &mut self.fx, now, |cluster| self.dc.alive(cluster));
         let watchers = self.requests.tell_followers(&mut self.fx, now);
         self.fx.out.extend(self.view().tell_status(now, &watchers, true));
     }

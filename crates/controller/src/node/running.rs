@@ -42,6 +42,9 @@ impl Node {
         if let Some(graph) = self.resources.new_graph(&self.cluster) {
             self.tell(now, graph);
         }
+        if let Some(peers) = self.resources.new_peers(&self.cluster, now) {
+            self.tell(now, peers);
+        }
         // A wait for the files begins before the executor sees a new record, and ends after that.
         let awaits_files = self.rewriting.is_writing(&self.cluster);
         let was_waiting = self.resources.executor.context().awaits_files;
@@ -176,7 +179,7 @@ impl Node {
     pub(super) fn go_on_with_shutdown(&mut self, now: Timestamp) {
         let Some(mut shutdown) = self.cluster.shutdown.clone().filter(|shutdown| !shutdown.halted) else { return };
         let leaving = self.agreement.ask_to_leave(&self.cluster, now, &mut shutdown);
-        if !leaving.has_successor {
+        if !leaving.follows_plan {
             // Nobody is there to take it, or it has been taken: what is left here is stopped.
             self.tell(now, ExecutorInput::StopEverything);
             self.agreement.tell_partner(&self.cluster, now, &mut shutdown);

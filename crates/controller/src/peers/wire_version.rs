@@ -298,10 +298,13 @@ impl Cluster {
             return;
         };
         let since = since.unwrap_or(now);
-        if version > RELEASED_WIRE_VERSION && self.ledger.mark_at_start() > 0 && now < since + TRIED {
+        let must_wait = version > RELEASED_WIRE_VERSION && self.ledger.mark_at_start() > 0;
+        if must_wait && now < since + TRIED {
             self.wire_versions.next_since = Some(since);
             return;
         }
+        // Several steps in a row share one wait.
+        self.wire_versions.next_since = (must_wait && self.all_speak(version + 1).is_some()).then_some(since);
         self.propose(entry);
     }
 }

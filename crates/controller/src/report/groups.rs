@@ -3,13 +3,12 @@
 use crate::admin::maintenance;
 use crate::cluster::Cluster;
 use crate::fencing::Fencing;
-use crate::requests::names;
 use crate::resources::Resources;
 use crate::view::View;
 use hearth_cib::{Assignment, MemberState, Record, ResourceState};
 use hearth_control::{GroupView, Reply, ResourceView, Why, WhyNode};
 use hearth_executor::LocalState;
-use hearth_scheduler::Placement;
+use hearth_scheduler::{Demand, Placement, Plan};
 use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId, ResourceSpec};
 
 /// Why a group does not run.
@@ -34,12 +33,23 @@ impl Fencing {
 
 impl Resources {
     pub(crate) fn groups_started(&self, cluster: &Cluster) -> bool {
-        let state = |record: &Record, group: &GroupSpec| self.group_state(cluster, record, group) == "started";
+        let state = |record: &Record, group: &GroupSpec| self.group_state(cluster, record, group, None) == "started";
         cluster.ledger.record().is_none_or(|record| record.model.groups.iter().all(|group| state(record, group)))
     }
 
-    fn group_state(&self, cluster: &Cluster, record: &Record, group: &GroupSpec) -> &'static str {
-        let states: Vec<&str> = group.resources.iter().map(|it| self.resource_state(cluster, record, it).0).collect();
+    /// Returns the state of a group. Members that are stopped on purpose do not count, unless all of them are.
+    fn group_state(
+        &self,
+        cluster: &Cluster,
+        record: &Record,
+        group: &GroupSpec,
+        placement: Option<&Placement>,
+    ) -> &'static str {
+        let mut states: Vec<&str> =
+            group.resources.iter().map(|it| self.resource_state(cluster, record, it).0).collect();
+        if let Some(Demand::Members(members)) = placement.map(|it| it.demand).filter(|_| !states.contains(&"blocked")) {
+            states.truncate(members);
+        }
         let assigned = record.assignments.contains_key(&group.id);
         // What a lost machine ran is not known to run, and nobody else may start it yet (R-TAKE-2, R-TAKE-3).
         let holder = record.assignments.get(&group.id).and_then(|it| record.nodes.get(&it.node));
@@ -69,8 +79,11 @@ impl Resources {
         spec: &ResourceSpec,
     ) -> (&'static str, Option<NodeName>) {
         let group = record.model.resource(&spec.id).map(|(group, _)| &group.id);
-        let wanted = group.and_then(|group| record.assignments.get(group)).map(|assignment| assignment.node.clone());
+        let assigned = group.and_then(|group| record.assignments.get(group)).map(|assignment| assignment.node.clone());
         let active: Vec<&NodeName> = record.active_nodes(&spec.id).collect();
+        let has_failed =
+            |node: &NodeName| active.is_empty() && record.failure_count(&spec.id, node, OpAction::Start) > 0;
+        let wanted = assigned.filter(|node| !record.is_excluded(&spec.id) || has_failed(node));
         let node = wanted.clone().or_else(|| active.first().map(|node| (*node).clone()));
         let Some(node) = node else { return ("stopped", None) };
         let reported = record.states.get(&(spec.id.clone(), node.clone()));
@@ -96,7 +109,8 @@ impl Resources {
         let state = match reported {
             Some(_) | None if (lost || cluster.is_silent(&node)) && active.contains(&&node) => "unknown",
             Some(ResourceState::Started) if wanted.is_some() => "started",
-            Some(ResourceState::Started) => "stopping",
+            Some(ResourceState::Stale) if wanted.is_some() => "starting",
+            Some(ResourceState::Started | ResourceState::Stale) => "stopping",
             Some(ResourceState::Failed) => "failed",
             Some(ResourceState::Blocked) => "blocked",
             Some(ResourceState::Unknown) => "unknown",
@@ -109,7 +123,7 @@ impl Resources {
 }
 
 impl View<'_> {
-    pub(super) fn resource_views(&self, record: Option<&Record>) -> Vec<ResourceView> {
+    pub(super) fn resource_views(&self, record: Option<&Record>, plan: &Plan) -> Vec<ResourceView> {
         let Some(record) = record else { return Vec::new() };
         let held = self.lease.held_addresses(self.resources);
         let model = record.model.resources().map(|(group, spec)| (group.id.to_string(), spec));
@@ -122,6 +136,7 @@ impl View<'_> {
                 true => "open",
                 false => "shut",
             });
+            let is_wanted = |(group, position): (usize, usize)| matches!(plan.placements[group].demand, Demand::Members(members) if position < members);
             ResourceView {
                 id: spec.id.to_string(),
                 agent: spec.agent_of_class(),
@@ -130,17 +145,17 @@ impl View<'_> {
                 may_be_active: record.active_nodes(&spec.id).map(ToString::to_string).collect(),
                 group,
                 gate: gate.map(str::to_owned),
+                disabled: !record.model.place(&spec.id).is_none_or(is_wanted),
             }
         };
         model.chain(orphans).map(view).collect()
     }
 
-    pub(super) fn group_views(&self, record: Option<&Record>) -> Vec<GroupView> {
+    pub(super) fn group_views(&self, record: Option<&Record>, plan: &Plan) -> Vec<GroupView> {
         let Some(record) = record else { return Vec::new() };
-        let plan = hearth_scheduler::plan(record, &self.dc.alive(self.cluster));
         let view = |(group, placement): (&GroupSpec, &Placement)| {
             let (assignment, placement) = (record.assignments.get(&group.id), Some(placement));
-            let state = self.resources.group_state(self.cluster, record, group);
+            let state = self.resources.group_state(self.cluster, record, group, placement);
             let waits = group.resources.iter().find_map(|it| self.resources.waiting.get(&it.id));
             let reason = match (state, blocked(placement)) {
                 ("started", _) => reason_now(assignment, placement),
@@ -158,9 +173,13 @@ impl View<'_> {
                 resources: group.resources.iter().map(|it| it.id.to_string()).collect(),
                 reason,
                 asked: nodes_asked(record, &group.id),
+                health: None,
+                name: self.cluster.config.names.get(&group.id).cloned(),
             }
         };
-        record.model.groups.iter().zip(&plan.placements).map(view).collect()
+        let mut views: Vec<GroupView> = record.model.groups.iter().zip(&plan.placements).map(view).collect();
+        self.cluster.assess_health(record, plan, &mut views);
+        views
     }
 
     /// Explains one placement.
@@ -172,7 +191,7 @@ impl View<'_> {
             let why = self.epoch.waits_for().unwrap_or("this node has not joined yet");
             return Reply::Refused { reason: format!("this node is not ready: {why}"), help: None, quorum: true };
         };
-        match names::find(record, name) {
+        match self.cluster.find(record, name) {
             Ok(named) => Reply::Why { why: self.explain(record, named.group(), name) },
             Err(answer) => answer,
         }
@@ -182,7 +201,7 @@ impl View<'_> {
         let plan = hearth_scheduler::plan(record, &self.dc.alive(self.cluster));
         let placement = plan.placements.iter().find(|placement| placement.group == group.id);
         let assignment = record.assignments.get(&group.id);
-        let state = self.resources.group_state(self.cluster, record, group);
+        let state = self.resources.group_state(self.cluster, record, group, placement);
         let reason = reason_now(assignment, placement);
         let waits =
             group.resources.iter().find_map(|it| self.resources.waiting.get(&it.id)).map(|why| Told::plain(why));
@@ -192,7 +211,9 @@ impl View<'_> {
             match (self.epoch.out_of_reach(self.cluster, self.lease.is_isolated(), record, group), assignment, state) {
                 (Some(text), _, _) => format!("{text}."),
                 (None, Some(assignment), "started") => {
-                    format!("{} runs on {}: {reason}.", group.id, assignment.node)
+                    let limited = blocked(placement).filter(|_| record.limits.contains_key(&group.id));
+                    let limited = limited.map(|it| format!(" Part of it is stopped: {}.", it.why)).unwrap_or_default();
+                    format!("{} runs on {}: {reason}.{limited}", group.id, assignment.node)
                 }
                 (None, Some(assignment), state) => {
                     let why = waits.unwrap_or_else(why);
@@ -257,7 +278,7 @@ fn with_hands(record: &Record, group: &GroupSpec, state: &str, told: Told) -> St
         failures
             .find(|((id, node, action), failure)| {
                 // A stop that was forced is over: nothing is left to be done by hand.
-                let open = *action != OpAction::Stop || is_blocked(record, id, node);
+                let open = *action != OpAction::Stop || record.is_blocked(id, node);
                 *action == wanted && failure.count >= count && of_group(id) && open
             })
             .map(|((id, node, _), _)| (id, node))
@@ -277,17 +298,13 @@ fn with_hands(record: &Record, group: &GroupSpec, state: &str, told: Told) -> St
     }
 }
 
-fn is_blocked(record: &Record, id: &ResourceId, node: &NodeName) -> bool {
-    record.states.get(&(id.clone(), node.clone())) == Some(&ResourceState::Blocked)
-}
-
 /// Stops in a group that TERM or KILL had to finish (R-TAKE-8), as sentences behind others.
 fn forced_stops(record: &Record, group: &GroupSpec) -> String {
     let of_group = |id: &ResourceId| group.resources.iter().any(|member| &member.id == id);
     let forced = record
         .failures
         .iter()
-        .filter(|((id, node, action), _)| *action == OpAction::Stop && of_group(id) && !is_blocked(record, id, node));
+        .filter(|((id, node, action), _)| *action == OpAction::Stop && of_group(id) && !record.is_blocked(id, node));
     forced.map(|((id, node, _), failure)| format!(" The stop of {id} on {node} {}.", failure.message)).collect()
 }
 

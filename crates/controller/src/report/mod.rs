@@ -2,6 +2,7 @@
 
 mod answers;
 mod groups;
+mod health;
 mod nodes;
 mod summary;
 
@@ -52,7 +53,9 @@ impl View<'_> {
     /// The state; wall times are zero or on the node's own clock (`at`), the driver fills them in.
     pub(crate) fn status(&self, now: Timestamp) -> Status {
         let record = self.cluster.ledger.record();
-        let groups = self.group_views(record);
+        let plan =
+            record.map(|record| hearth_scheduler::plan(record, &self.dc.alive(self.cluster))).unwrap_or_default();
+        let groups = self.group_views(record, &plan);
         let mut status = Status {
             schema: SCHEMA,
             protection: self.protection(now),
@@ -74,7 +77,7 @@ impl View<'_> {
                 placed: change.placed().map(|(group, reason)| (group.to_owned(), reason.to_owned())),
             }),
             nodes: self.cluster.config.cluster.nodes.iter().map(|name| self.node_view(now, name)).collect(),
-            resources: self.resource_views(record),
+            resources: self.resource_views(record, &plan),
             pings: self.cluster.ping_views(now),
             failures: self.failure_views(now, record),
             notes: self.notes(now),
@@ -85,7 +88,7 @@ impl View<'_> {
             groups,
             ..Status::default()
         };
-        let (health, summary) = self.summary(now, &status);
+        let (health, summary) = self.summary(now, &status, &plan);
         status.health = health;
         status.summary = summary;
         status

@@ -61,6 +61,7 @@ impl View<'_> {
         let unclean = known.is_some_and(|node| node.unclean.is_some());
         let reason = known.and_then(|node| node.unclean.as_ref()).map(|unclean| unclean.reason.clone());
         let local = *name == self.cluster.local;
+        let standby = record.is_some_and(|record| record.overrides.standby.contains_key(name));
         // What was so when it was last heard may be over.
         let current = record.filter(|_| !self.cluster.is_silent(name));
         let (unservable, lacks) = current.map_or_else(Default::default, |record| unable(record, name));
@@ -78,6 +79,7 @@ impl View<'_> {
                 state: state.to_owned(),
                 online: admitted && self.lease.confirmed && !self.cluster.cannot_write(),
                 unclean,
+                standby,
                 local,
                 heard_ms: None,
                 links: self.cluster.media_views(),
@@ -114,6 +116,7 @@ impl View<'_> {
             state: state.to_owned(),
             online: peer.is_alive() && admitted && !self.cluster.says_it_cannot_write(name),
             unclean,
+            standby,
             local,
             heard_ms: heard.then(|| now.since(peer.last_heard_at).as_millis() as u64),
             links: self.cluster.peer_links(name),
@@ -152,6 +155,7 @@ fn stranger(name: &NodeName) -> NodeView {
         state: "never-seen".to_owned(),
         online: false,
         unclean: false,
+        standby: false,
         local: false,
         heard_ms: None,
         links: Vec::new(),

@@ -2,11 +2,12 @@
 
 use crate::cluster::Cluster;
 use crate::epoch::EpochState;
+use crate::report::health::{clone_role, root_cause};
 use crate::view::View;
 use hearth_cib::{NodeRecord, Record, Voter};
-use hearth_control::{GroupView, NodeView, Status};
-use hearth_scheduler::Alternative;
-use hearth_types::{GroupSpec, NodeName, OpAction, PermitKind, Timestamp, plain_name};
+use hearth_control::{GroupHealth, GroupView, NodeView, Status};
+use hearth_scheduler::{Alternative, Demand, Plan};
+use hearth_types::{GroupSpec, NodeName, OpAction, PermitKind, Timestamp};
 use std::time::Duration;
 
 /// Packets that were refused so long ago say nothing of what is wrong now.
@@ -64,7 +65,9 @@ impl Cluster {
         let Some(record) = self.ledger.record().filter(|_| self.is_many()) else { return false };
         let speaks = |voter: &&Voter| voter.name == self.local || self.voter_heartbeat(voter).is_some();
         let here = |voter: &&Voter| speaks(voter) && !self.says_it_cannot_write(&voter.name);
-        let able = |view: &&NodeView| view.online && !record.model.witnesses.iter().any(|it| it.as_str() == view.name);
+        let able = |view: &&NodeView| {
+            view.online && !view.standby && !record.model.witnesses.iter().any(|it| it.as_str() == view.name)
+        };
         let votes = record.voters.iter().filter(here).count();
         votes > record.majority() && status.nodes.iter().filter(able).count() > 1
     }
@@ -72,43 +75,47 @@ impl Cluster {
 
 impl EpochState {
     /// Something that should run does not, or not for certain.
-    fn outage(&self, cluster: &Cluster, isolated: bool, now: Timestamp, status: &Status) -> Option<Headline> {
+    fn outage(
+        &self,
+        cluster: &Cluster,
+        isolated: bool,
+        now: Timestamp,
+        status: &Status,
+        plan: &Plan,
+    ) -> Option<Headline> {
         let record = cluster.ledger.record()?;
         if let Some(text) =
             record.model.groups.iter().find_map(|group| self.out_of_reach(cluster, isolated, record, group))
         {
             return Headline::waiting(format!("{text}.{}", cluster.refused_lately(now)));
         }
-        // What somebody has stopped is no outage.
-        let is_wanted = |group: &&GroupView| !cluster.config.rules.is_off(plain_name(&group.id).0);
-        let wanted: Vec<&GroupView> = status.groups.iter().filter(is_wanted).collect();
-        let down: Vec<&GroupView> = wanted.iter().copied().filter(|group| group.state != "started").collect();
-        let (first, count) = (down.first()?, wanted.len());
+        let down: Vec<&GroupView> = status.groups.iter().filter(|group| group.is_down()).collect();
+        let (first, count) = (down.first()?, status.groups.iter().filter(|group| group.is_wanted()).count());
         if cluster.is_many() && !cluster.has_quorum() {
             // No person's word on one machine helps where nothing can be decided.
-            let text = format!("{} does not run, and too few nodes hear each other to start it", first.id);
+            let text = format!("{} does not run, and too few nodes hear each other to start it", first.label());
             return Headline::failed(format!("{text}: {}.{}", cluster.waits_for(), cluster.refused_lately(now)));
         }
-        let dead = |group: &&&GroupView| matches!(group.state.as_str(), "failed" | "blocked" | "stopped");
-        let Some(worst) = down.iter().find(dead) else {
-            let text = format!("{} is {}; {} of {count} groups run.", first.id, first.state, count - down.len());
+        let position = |health| status.groups.iter().position(|group| group.health == Some(health));
+        let Some(worst) = position(GroupHealth::Failed).or_else(|| position(GroupHealth::Degraded)) else {
+            let first = down.iter().find(|group| group.state != "stopped").unwrap_or(first);
+            let text = format!("{} is {}; {} of {count} groups run.", first.label(), first.state, count - down.len());
             let sentences: Vec<_> = [text].into_iter().chain(cluster.foreign_address_notes().pop()).collect();
             return Some(Headline::new("degraded", sentences.join(" ")));
         };
+        let health = if status.groups[worst].health == Some(GroupHealth::Failed) { "failed" } else { "degraded" };
+        let is_dead = |group: &&GroupView| matches!(group.health, Some(GroupHealth::Failed | GroupHealth::Degraded));
         // Name the group that the others wait for: only its reason says what to do.
-        let awaited = |waits: &&&GroupView| {
-            let (id, _) = waits.reason.split_once(" must run before it")?;
-            down.iter().filter(dead).find(|group| group.id == id)
-        };
-        let worst = std::iter::successors(Some(worst), awaited).take(down.len()).last()?;
+        let worst = status.groups.get(root_cause(record, plan, worst)).filter(is_dead).unwrap_or(&status.groups[worst]);
         let others: Vec<&str> =
-            down.iter().filter(dead).map(|group| group.id.as_str()).filter(|id| *id != worst.id).collect();
+            status.groups.iter().filter(is_dead).filter(|group| group.id != worst.id).map(GroupView::label).collect();
         let also = match others[..] {
             [] => String::new(),
             [other] => format!(" {other} does not run either."),
             _ => format!(" {} more groups do not run either.", others.len()),
         };
-        Headline::failed(format!("{} does not run: {}.{also}", worst.id, worst.reason.trim_end_matches('.')))
+        let text = format!("{} does not run: {}.{also}", worst.label(), worst.reason.trim_end_matches('.'));
+        Some(Headline::new(health, text))
     }
 
     /// How long what is waited for may take, and how to have it earlier; empty: nobody knows.
@@ -151,12 +158,15 @@ impl EpochState {
 
 impl View<'_> {
     /// What matters most, for somebody who was just woken.
-    pub(crate) fn summary(&self, now: Timestamp, status: &Status) -> (String, String) {
+    pub(crate) fn summary(&self, now: Timestamp, status: &Status, plan: &Plan) -> (String, String) {
         let found = self
             .trouble_of_this_node(now)
             .or_else(|| self.trouble_of_all())
-            .or_else(|| self.epoch.outage(self.cluster, self.lease.is_isolated(), now, status));
-        let Headline { health, text, says_wait } = found.unwrap_or_else(|| self.risk(now, status));
+            .or_else(|| self.epoch.outage(self.cluster, self.lease.is_isolated(), now, status, plan));
+        let Headline { health, text, says_wait } = found.unwrap_or_else(|| {
+            let risk = self.risk(now, status, plan);
+            Headline { text: risk.text + &self.stopped_on_purpose(status), ..risk }
+        });
         let (health, text) = self.cluster.with_maintenance((health, text));
         // Who is heard and cannot be read counts as offline: whoever reads no further would look for the fault there.
         let is_said = says_wait && self.epoch.waiting.as_ref().is_some_and(|waiting| waiting.for_refused);
@@ -238,14 +248,18 @@ impl View<'_> {
     }
 
     /// Everything runs: what the next fault would do.
-    fn risk(&self, now: Timestamp, status: &Status) -> Headline {
+    fn risk(&self, now: Timestamp, status: &Status, plan: &Plan) -> Headline {
         let node = |group: &GroupView| group.node.clone().unwrap_or_else(|| "this node".to_owned());
-        let all = match (&status.groups[..], self.cluster.rests_any()) {
+        let wanted: Vec<&GroupView> = status.groups.iter().filter(|group| group.is_wanted()).collect();
+        let has_disabled = status.groups.iter().any(|group| group.health == Some(GroupHealth::Disabled));
+        let enabled = if has_disabled { " enabled" } else { "" };
+        let all = match (&wanted[..], self.cluster.rests_any()) {
+            ([], _) if has_disabled => "No group is enabled".to_owned(),
             ([], _) => "No group is configured".to_owned(),
-            ([group], false) => format!("{} runs on {}", group.id, node(group)),
-            ([group], true) => format!("{} ran on {} when last checked", group.id, node(group)),
-            (groups, false) => format!("All {} groups run", groups.len()),
-            (groups, true) => format!("All {} groups ran when last checked", groups.len()),
+            ([group], false) => format!("{} runs on {}", group.label(), node(group)),
+            ([group], true) => format!("{} ran on {} when last checked", group.label(), node(group)),
+            (groups, false) => format!("All {}{enabled} groups run", groups.len()),
+            (groups, true) => format!("All {}{enabled} groups ran when last checked", groups.len()),
         };
         let degraded = |text: String| Headline::new("degraded", format!("{all}, but {text}"));
         let named = |wanted: &dyn Fn(&&NodeView) -> bool| {
@@ -280,7 +294,7 @@ impl View<'_> {
         if let Some((node, why)) = self.dc.quarantined(self.cluster).first_key_value() {
             return degraded(format!("{node} {why}; `hearth release {node}` ends that."));
         }
-        if let Some(text) = self.without_successor() {
+        if let Some(text) = self.without_successor(plan) {
             return degraded(text);
         }
         if let Some(text) = dead_links(status) {
@@ -296,29 +310,67 @@ impl View<'_> {
                 "the {action} of {resource} failed on {node}{more}. Once that is fixed: `hearth clear {resource}`."
             ));
         }
-        Headline::new("ok", format!("{all} and every node is online."))
+        let standby = status.nodes.iter().filter(|node| node.standby).map(|node| node.name.as_str());
+        Headline::new(
+            "ok",
+            format!("{all} and every node is online.{}", sentence_about(standby.collect(), "in standby")),
+        )
+    }
+
+    /// Returns a sentence that names what is disabled, or nothing.
+    fn stopped_on_purpose(&self, status: &Status) -> String {
+        let Some(record) = self.cluster.ledger.record() else { return String::new() };
+        let mut names: Vec<&str> = Vec::new();
+        for (group, view) in record.model.groups.iter().zip(&status.groups) {
+            if view.health == Some(GroupHealth::Disabled) {
+                let clone = clone_role(group).filter(|(clone, is_role)| !is_role || names.last() == Some(clone));
+                names.push(clone.map_or(view.label(), |(clone, _)| clone));
+            } else {
+                names.extend(
+                    group.resources.get(record.overrides.enabled_members(group).len()).map(|it| it.primitive()),
+                );
+            }
+        }
+        names.dedup();
+        sentence_about(names, "disabled")
     }
 
     /// A group that no other node could take over, though there are others, and why the first of them could not.
-    fn without_successor(&self) -> Option<String> {
+    fn without_successor(&self, plan: &Plan) -> Option<String> {
         let record = self.cluster.ledger.record()?;
-        let plan = hearth_scheduler::plan(record, &self.dc.alive(self.cluster));
-        plan.placements.iter().find_map(|placement| {
-            // A copy has no other node, and needs none.
-            let group = record.model.group(&placement.group).filter(|group| !group.is_copy())?;
-            let others: Vec<_> =
-                placement.alternatives.iter().filter(|other| !record.model.is_witness(&other.node)).collect();
-            let Alternative { node, against, .. } = others.first().filter(|_| !others.iter().any(|it| it.could_run))?;
-            let nobody = if others.len() == 1 { format!("{node} could not") } else { "no other node could".to_owned() };
-            let id = if record.model.groups.len() > 1 { format!(" {}", group.id) } else { String::new() };
-            let way = way_out(record, group, node);
-            Some(format!("{nobody} take over{id}: {node} {against}.{way}"))
-        })
+        plan.placements.iter().filter(|placement| matches!(placement.demand, Demand::Members(_))).find_map(
+            |placement| {
+                // A copy has no other node, and needs none.
+                let group = record.model.group(&placement.group).filter(|group| !group.is_copy())?;
+                let others: Vec<_> =
+                    placement.alternatives.iter().filter(|other| !record.model.is_witness(&other.node)).collect();
+                let Alternative { node, against, .. } =
+                    others.first().filter(|_| !others.iter().any(|it| it.could_run))?;
+                let nobody =
+                    if others.len() == 1 { format!("{node} could not") } else { "no other node could".to_owned() };
+                let id = if record.model.groups.len() > 1 { format!(" {}", group.id) } else { String::new() };
+                let way = way_out(record, group, node);
+                Some(format!("{nobody} take over{id}: {node} {against}.{way}"))
+            },
+        )
+    }
+}
+
+/// Returns a sentence such as ` a and b are disabled.`, or nothing if there are no names.
+fn sentence_about(names: Vec<&str>, state: &str) -> String {
+    match names[..] {
+        [] => String::new(),
+        [one] => format!(" {one} is {state}."),
+        [one, other] => format!(" {one} and {other} are {state}."),
+        [one, ..] => format!(" {one} and {} more are {state}.", names.len() - 1),
     }
 }
 
 /// What to do so that a node can take over a group again, where that is known.
 fn way_out(record: &Record, group: &GroupSpec, node: &NodeName) -> String {
+    if record.overrides.standby.contains_key(node) {
+        return format!(" `hearth node online {node}` ends that.");
+    }
     let failed = |action| group.resources.iter().find(|it| record.failure_count(&it.id, node, action) > 0);
     if let Some(resource) = failed(OpAction::Start).or_else(|| failed(OpAction::Monitor)) {
         return format!(" Once that is fixed: `hearth clear {}`.", resource.id);

@@ -2,14 +2,16 @@
 
 pub(crate) mod names;
 mod outcomes;
+pub(crate) mod overrides;
 
 use crate::Severity;
 use crate::agreement::{Agreement, REPEAT};
 use crate::cluster::Cluster;
 use crate::effects::{Effects, refused};
 use crate::requests::outcomes::Outcomes;
-use hearth_cib::{Entry, RequestId};
+use hearth_cib::{Entry, Override, RequestId};
 use hearth_control::{Reply, TimelineEvent, Which};
+use hearth_scheduler::Alive;
 use hearth_types::{GroupId, GroupSpec, Index, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -53,6 +55,11 @@ pub(crate) enum Goal {
     Released(NodeName),
     /// This is said once it is applied.
     Said(String),
+    /// A change of the overrides has taken effect. `checked` is the last entry at which it had not.
+    Overridden {
+        change: Override,
+        checked: Option<Index>,
+    },
 }
 
 /// Orders under way and people who watch.
@@ -198,9 +205,10 @@ impl Requests {
         agreement: &mut Agreement,
         fx: &mut Effects,
         now: Timestamp,
+        alive: impl Fn(&Cluster) -> Alive,
     ) {
         for mut order in std::mem::take(&mut self.pending) {
-            if let Some(answer) = cluster.outcome(now, &mut order) {
+            if let Some(answer) = cluster.outcome(now, &mut order, || alive(cluster)) {
                 fx.reply(order.token, answer, false);
                 continue;
             }
@@ -276,6 +284,7 @@ impl Cluster {
                 Some(format!("{by} of {}", names.join(", ")))
             }
             Entry::Failback { by, .. } => Some(by.clone()),
+            Entry::Override { change, by, .. } => Some(format!("{change} by {by}")),
             Entry::Clear { request, .. } => Some(format!("clear {request}")),
             _ => None,
         };
@@ -289,7 +298,7 @@ impl Goal {
             Goal::To(to) => node == to,
             Goal::AwayFrom(from) => node != from,
             Goal::Home => group.is_some_and(|group| group.preferred.first() == Some(node)),
-            Goal::Applied | Goal::Off(_) | Goal::Released(_) | Goal::Said(_) => true,
+            Goal::Applied | Goal::Off(_) | Goal::Released(_) | Goal::Said(_) | Goal::Overridden { .. } => true,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Groups and resources as people call them: by their whole name, or by a part that means one thing only.
 
+use crate::cluster::Cluster;
 use crate::effects::refused;
 use hearth_cib::Record;
 use hearth_control::Reply;
@@ -23,12 +24,22 @@ impl<'a> Named<'a> {
     }
 }
 
+impl Cluster {
+    /// Returns the group with this alias, or else what [`find`] returns.
+    pub(crate) fn find<'a>(&self, record: &'a Record, name: &str) -> Result<Named<'a>, Reply> {
+        let mut aliases = self.config.names.iter().filter(|(_, alias)| alias.eq_ignore_ascii_case(name));
+        aliases
+            .find_map(|(id, _)| record.model.group(id))
+            .map_or_else(|| find(record, name), |group| Ok(Named::Group(group)))
+    }
+}
+
 /// What `name` stands for: a whole name first, then the same in other letters, then a part between separators, so that
 /// `10.0.0.5` never means 10.0.0.50.
 ///
 /// # Errors
 /// Nothing is called that, or more than one thing is; the refusal lists what there is.
-pub(crate) fn find<'a>(record: &'a Record, name: &str) -> Result<Named<'a>, Reply> {
+fn find<'a>(record: &'a Record, name: &str) -> Result<Named<'a>, Reply> {
     let same = |known: &str| known.eq_ignore_ascii_case(name);
     let word = |known: &str| is_word(known, name);
     let part = |known: &str| is_part(known, name);

@@ -5,6 +5,7 @@ use crate::cluster::Cluster;
 use crate::requests::{Goal, Pending};
 use hearth_cib::{Failure, Record, RequestId, ResourceState};
 use hearth_control::Reply;
+use hearth_scheduler::Alive;
 use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,7 +73,7 @@ impl Outcomes {
 
 impl Cluster {
     /// How an order ended, if it has.
-    pub(crate) fn outcome(&self, now: Timestamp, order: &mut Pending) -> Option<Reply> {
+    pub(crate) fn outcome(&self, now: Timestamp, order: &mut Pending, alive: impl FnOnce() -> Alive) -> Option<Reply> {
         let took_ms = now.since(order.since).as_millis() as u64;
         if let Some(error) = &self.disk_failed {
             let reason =
@@ -100,6 +101,13 @@ impl Cluster {
         if let Goal::Off(node) = &order.goal {
             let text = format!("{node} is confirmed off; its groups can fail over.");
             return Some(Reply::Done { text, took_ms, notes: Vec::new() });
+        }
+        if let Goal::Overridden { change, checked } = &mut order.goal {
+            if !order.wait {
+                return Some(Reply::Done { text: format!("Under way: {change}."), took_ms, notes: Vec::new() });
+            }
+            let is_new = checked.replace(record.applied) != Some(record.applied);
+            return is_new.then(|| self.override_outcome(record, change, &order.groups, took_ms, alive))?;
         }
         if !order.wait {
             let names: Vec<&str> = order.groups.iter().map(GroupId::as_str).collect();
@@ -151,10 +159,13 @@ fn group_state(record: &Record, group: &GroupId, request: &RequestId, goal: &Goa
              {node}`"
         ));
     }
+    let members = record.overrides.enabled_members(spec);
     match record.assignments.get(group) {
+        None if members.is_empty() => GroupOutcome::Given("it is disabled".to_owned()),
         None => GroupOutcome::Moving,
         Some(assignment) => {
-            let all = spec.resources.iter().all(|it| started(&assignment.node, &it.id));
+            let included = record.included_members(spec).len().clamp(1, members.len().max(1));
+            let all = spec.resources.iter().take(included).all(|it| started(&assignment.node, &it.id));
             let met = goal.is_met_by(&assignment.node, Some(spec));
             let held = record.placements.get(group).is_some_and(|placement| placement.request == *request);
             match (met, all) {

@@ -124,7 +124,10 @@ fn copies<'a>(cluster: &Cluster, record: &'a Record, of: &str) -> Vec<(&'a NodeN
         let is_there = *node == cluster.local || cluster.members.is_alive(node);
         is_there
             && record.flag(id, node).is_some()
-            && matches!(state, Some(ResourceState::Started | ResourceState::Failed | ResourceState::Blocked))
+            && matches!(
+                state,
+                Some(ResourceState::Started | ResourceState::Stale | ResourceState::Failed | ResourceState::Blocked)
+            )
     };
     let right = |number| ResourceId::from(promoted_name(of, number));
     let rights = (0..).map(right).take_while(|id| record.model.resource(id).is_some());

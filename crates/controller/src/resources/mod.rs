@@ -46,7 +46,13 @@ pub(crate) struct Resources {
     /// What copies hear of each other.
     #[serde(default)]
     pub notices: Notices,
+    /// Since when this node has had no quorum. Only kept for a cluster with resources.crm.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    without_quorum_since: Option<Timestamp>,
 }
+
+/// For how many deadtimes a restart waits for other nodes while nothing can be agreed.
+const AGREEMENT_DEADTIMES: u32 = 4;
 
 impl Resources {
     /// Nothing runs here, as far as anybody knows.
@@ -68,6 +74,7 @@ impl Resources {
             guard_dirty: true,
             attributes: Told::default(),
             notices: Notices::default(),
+            without_quorum_since: None,
         }
     }
 }
@@ -212,6 +219,29 @@ impl Resources {
         let is_releasing = cluster.shutdown.is_some() || cluster.ledger.record().is_none();
         let context = Context { is_releasing, awaits_files };
         (context != self.executor.context()).then_some(ExecutorInput::Context(context))
+    }
+
+    /// Returns the peers that a restart waits for as an input, unless the executor has them or needs none.
+    pub(crate) fn new_peers(&mut self, cluster: &Cluster, now: Timestamp) -> Option<ExecutorInput<'static>> {
+        if cluster.config.graph.is_empty() {
+            return None;
+        }
+        self.without_quorum_since = (!cluster.has_quorum()).then(|| self.without_quorum_since.unwrap_or(now));
+        let timeout = cluster.config.cluster.timing.deadtime * AGREEMENT_DEADTIMES;
+        let can_agree = self.without_quorum_since.is_none_or(|since| now.since(since) < timeout);
+        let responds = |name: &NodeName| can_agree && cluster.is_there(name) && !cluster.says_it_cannot_write(name);
+        let incarnation = |name: &NodeName| {
+            // A node that only the others hear is known from the cluster state alone.
+            let heard = cluster.members.peer(name).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation);
+            heard.or_else(|| Some(cluster.ledger.record()?.nodes.get(name)?.incarnation))
+        };
+        let peers =
+            || cluster.others().filter(|name| responds(name)).filter_map(|name| Some((name, incarnation(name)?)));
+        let is_known = |known: &BTreeMap<NodeName, Incarnation>| {
+            known.len() == peers().count() && peers().all(|(name, incarnation)| known.get(name) == Some(&incarnation))
+        };
+        let input = || ExecutorInput::Peers(peers().map(|(name, incarnation)| (name.clone(), incarnation)).collect());
+        (!self.executor.peers().is_some_and(is_known)).then(input)
     }
 
     pub(crate) fn everything_is_known(&self) -> bool {

@@ -47,7 +47,7 @@ pub fn of(row: &OptionRow) -> Option<(&'static str, String)> {
         (Context::Resource, "target-role", "Unpromoted") => ("", format!("{X}\nms c x meta {{}}")),
         (Context::Resource, "target-role", _) => ("", with("rsc_defaults target-role=Stopped")),
         (Context::Resource, "is-managed", _) => ("false", plain),
-        (Context::Resource, "maintenance", _) => ("true", plain),
+        (Context::Resource, "maintenance" | "stateless", _) => ("true", plain),
         (Context::Resource, "priority", _) => ("-5", plain),
         (Context::Resource, "resource-stickiness", _) => ("100", format!("{Y} meta {{}}")),
         (Context::Resource, "migration-threshold" | "failure-timeout", _) => ("1", plain),

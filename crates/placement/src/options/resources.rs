@@ -45,6 +45,9 @@ pub(super) static META: &[OptionRow] = &[
     obeyed(Resource, &["allow-migrate"], Boolean, "moves an OCF primitive by live migration")
         .meta(|meta, value| meta.migrates = boolean(value))
         .strict(),
+    obeyed(Resource, &["stateless"], Boolean, "the service fails over without fencing (a Hearth extension)")
+        .meta(|meta, value| meta.stateless = boolean(value))
+        .strict(),
     harmless(
         Resource,
         &["multiple-active"],

@@ -10,7 +10,7 @@ mod shared;
 use super::{Askers, hidden};
 use crate::messages::Post;
 use crate::{clock, vault};
-use hearth_control::{GroupView, OutageView, Reply, Request, ServedView, Status};
+use hearth_control::{GroupHealth, GroupView, OutageView, Reply, Request, ServedView, Status};
 use hearth_controller::Input;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -182,7 +182,9 @@ impl Availability {
         // A clock that was set back changes nothing.
         let before = self.seen_ms.min(now_ms);
         let known = self.groups.len();
-        self.groups.retain(|id, _| status.groups.iter().any(|group| group.id == *id));
+        // An instance that its clone no longer needs has no availability.
+        let counts = |group: &GroupView| group.health != Some(GroupHealth::Spare);
+        self.groups.retain(|id, _| status.groups.iter().any(|group| group.id == *id && counts(group)));
         let mut changed = self.groups.len() != known;
         let is_back = !std::mem::replace(&mut self.has_looked, true);
         let is_missed = status.nodes.iter().any(|node| !node.online);
@@ -318,12 +320,15 @@ mod tests {
             resources: Vec::new(),
             reason: "it is moved".into(),
             asked: Vec::new(),
+            health: None,
+            name: None,
         };
         let web1 = NodeView {
             name: "web1".into(),
             state: "dead".into(),
             online: false,
             unclean: false,
+            standby: false,
             local: false,
             heard_ms: Some(60_000),
             links: Vec::new(),

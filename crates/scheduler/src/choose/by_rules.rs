@@ -1,14 +1,14 @@
 //! Groups that resources.crm names: they go where its rules put them, in its order.
 
-use super::{Choice, Planner, since, unmanaged};
+use super::{Choice, Planner, since};
 use crate::Cause;
 use crate::verdict::{Obstacle, obstacle};
-use crate::wanted::{Wish, missing};
+use crate::wanted::{ALL, Wish, has_limits, missing};
 use alloc::format;
 use alloc::string::String;
+use alloc::vec::Vec;
 use hearth_cib::Entry;
-use hearth_graph::Management;
-use hearth_types::{GroupId, GroupSpec, NodeName, plain_name};
+use hearth_types::{GroupSpec, NodeName, plain_name};
 
 impl Planner<'_> {
     /// Nowhere yet, or no longer.
@@ -17,10 +17,12 @@ impl Planner<'_> {
             let why = self.nowhere(group);
             return (why.clone(), Some(why));
         };
-        let lacks = missing(wish, &self.wishes, true).map(|first| format!("{first} must run before it"));
+        let extent = self.extent(group, Some(wish));
+        let lacks = extent.reason.clone().filter(|_| extent.members == 0);
         let unheard = || self.unheard(group).map(|node| format!("{node} is still checking what runs there"));
         let stale = || self.stale_dependent(wish).map(|later| format!("{later} must stop before it starts again"));
-        if let Some(why) = lacks.or_else(unheard).or_else(stale) {
+        let starting = || self.starting_instance(wish).map(|instance| format!("{instance} is still starting"));
+        if let Some(why) = lacks.or_else(unheard).or_else(stale).or_else(starting) {
             return (format!("waits: {why}"), Some(why));
         }
         let asked = self.record.placements.get(&group.id).filter(|placement| placement.allows(node));
@@ -28,7 +30,8 @@ impl Planner<'_> {
             Some(placement) => (Cause::Requested, placement.by.clone()),
             None => (Cause::Placed, self.merit(wish, node)),
         };
-        match self.assign(group, Choice { node: node.clone(), cause, reason: reason.clone() }) {
+        let choice = Choice { node: node.clone(), cause, reason: reason.clone() };
+        match self.set_limit(group, &extent).and_then(|()| self.assign(group, choice)) {
             Ok(()) => (reason, None),
             Err(why) => (format!("waits: {why}"), Some(why)),
         }
@@ -51,18 +54,22 @@ impl Planner<'_> {
         wish: &Wish,
         current: &NodeName,
     ) -> (String, Option<String>) {
-        let obstacle = obstacle(&self.record, self.view, group, current);
+        let obstacle = self.obstacle_in_place(group, current);
         if let Some(Obstacle { leave: None, text, .. }) = &obstacle {
             // It stays where it is until that is decided: silence is no proof of anything, probes are under way.
             return (self.reason_of(group), Some(format!("{current} {text}")));
         }
-        let lacks = missing(wish, &self.wishes, false).map(|first| format!("{first} must run before it, and does not"));
-        if wish.node.as_ref() == Some(current) && lacks.is_none() {
-            let trouble = self.cover_members(group, current);
-            return (self.reason_of(group), trouble);
+        let lacks = missing(wish, &self.wishes, ALL).map(|it| format!("{} must run before it, and does not", it.group));
+        let stays = wish.node.as_ref() == Some(current) && (lacks.is_none() || has_limits(&self.record));
+        let extent = stays.then(|| self.extent(group, Some(wish)));
+        let kept = extent.as_ref().map_or(0, |extent| extent.members);
+        if let Some(later) = self.stops_first(wish, kept).filter(|_| !stays || kept < self.included(group)) {
+            return (self.reason_of(group), Some(format!("{} stops before it", later.group)));
         }
-        if let Some(later) = self.stops_first(wish) {
-            return (self.reason_of(group), Some(format!("{later} stops before it")));
+        if let Some(extent) = extent {
+            let refused = self.set_limit(group, &extent).err();
+            let uncovered = self.cover_members(group, current);
+            return (self.reason_of(group), extent.reason.or(refused).or(uncovered));
         }
         let against = obstacle.map(|obstacle| (obstacle.leave.unwrap_or(Cause::Wished), obstacle.text));
         let against = against.map(|(cause, text)| (cause, since::hindered(current, text)));
@@ -89,61 +96,6 @@ impl Planner<'_> {
         }
     }
 
-    /// Who must have stopped before this one stops, and has not.
-    fn stops_first(&self, wish: &Wish) -> Option<GroupId> {
-        let is_active = |group: &GroupSpec| {
-            group
-                .resources
-                .iter()
-                .any(|member| self.record.active_nodes(&member.id).any(|node| self.record.is_admitted(node)))
-        };
-        let stops = |later: &(GroupId, bool)| {
-            let (later, is_strict) = later;
-            let goes = self.record.assignments.get(later).is_none_or(|assignment| {
-                let is_managed = |group| unmanaged::management(&self.record, self.view, group) == Management::Managed;
-                let is_stranded = |wish| {
-                    missing(wish, &self.wishes, false).is_some()
-                        && self.record.model.group(later).is_some_and(is_managed)
-                };
-                self.wishes
-                    .get(later)
-                    .is_some_and(|wish| wish.node.as_ref() != Some(&assignment.node) || is_stranded(wish))
-            });
-            // What goes on running keeps nobody waiting who stays.
-            ((*is_strict && !wish.is_live) || goes) && self.record.model.group(later).is_some_and(is_active)
-        };
-        wish.before.iter().find(|later| stops(later)).map(|(later, _)| later.clone())
-    }
-
-    /// Returns a mandatory dependent that lost its predecessor and is stopping for that reason. If the predecessor started now,
-    /// the dependent might keep running on what it had from the previous instance.
-    fn stale_dependent<'w>(&self, wish: &'w Wish) -> Option<&'w GroupId> {
-        let mut strict = wish.before.iter().filter(|(_, is_strict)| *is_strict).map(|(later, _)| later);
-        strict.find(|later| self.will_stop(later))
-    }
-
-    /// Returns true if a group is active without a predecessor, and nothing keeps it from stopping.
-    fn will_stop(&self, id: &GroupId) -> bool {
-        let mut id = id.clone();
-        // Bounded, because orders may form a cycle.
-        for _ in 0..self.wishes.len() {
-            let Some((group, wish)) = self.record.model.group(&id).zip(self.wishes.get(&id)) else { return false };
-            let can_stop = |node: &NodeName| {
-                let is_held = obstacle(&self.record, self.view, group, node).is_some_and(|it| it.leave.is_none());
-                !is_held && unmanaged::management(&self.record, self.view, group) == Management::Managed
-            };
-            let is_active = group.resources.iter().any(|member| self.record.active_nodes(&member.id).any(can_stop));
-            if !is_active || missing(wish, &self.wishes, false).is_none() {
-                return false;
-            }
-            match self.stops_first(wish).filter(|_| self.record.assignments.contains_key(&id)) {
-                Some(later) => id = later,
-                None => return true,
-            }
-        }
-        false
-    }
-
     /// What speaks for a node.
     pub(super) fn merit(&self, wish: &Wish, node: &NodeName) -> String {
         let at = self.record.node_order.iter().position(|name| name == node);
@@ -156,16 +108,21 @@ impl Planner<'_> {
 
     /// Why resources.crm has no place for it.
     fn nowhere(&self, group: &GroupSpec) -> String {
-        let against =
-            |name: &NodeName| Some(format!("{name} {}", obstacle(&self.record, self.view, group, name)?.text));
-        let against: alloc::vec::Vec<String> = self.record.node_order.iter().filter_map(against).collect();
         if self.view.rules.is_off(plain_name(group.id.as_str()).0) {
             return "it is to be stopped by resources.crm (target-role)".into();
         }
-        match against.len() {
-            0 => "resources.crm gives it no node: `hearth why-not` tells its scores".into(),
-            _ => format!("no node can run it: {}", against.join("; ")),
+        match self.obstacles(group) {
+            None => "resources.crm gives it no node: `hearth why-not` tells its scores".into(),
+            Some(obstacles) => format!("no node can run it: {obstacles}"),
         }
+    }
+
+    /// Lists the nodes that cannot run a group, each with its obstacle. Returns `None` if there is none.
+    pub(super) fn obstacles(&self, group: &GroupSpec) -> Option<String> {
+        let against =
+            |name: &NodeName| Some(format!("{name} {}", obstacle(&self.record, self.view, group, name)?.text));
+        let against: Vec<String> = self.record.node_order.iter().filter_map(against).collect();
+        (!against.is_empty()).then(|| against.join("; "))
     }
 }
 

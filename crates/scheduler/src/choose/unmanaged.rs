@@ -1,10 +1,12 @@
 //! Groups that the planner must leave where they are because a member is unmanaged or in maintenance.
 
+use super::limit::Extent;
 use super::{Choice, Planner};
 use crate::{Alive, Cause};
-use hearth_cib::{Record, ResourceState};
+use alloc::format;
+use hearth_cib::Record;
 use hearth_graph::{MAINTENANCE_ATTRIBUTE, Management};
-use hearth_types::{GroupSpec, NodeName};
+use hearth_types::{GroupSpec, NodeName, ResourceSpec};
 
 /// Returns the most restrictive management mode among a group's members and its node. `hearth maintenance` counts too.
 pub(crate) fn management(record: &Record, view: &Alive, group: &GroupSpec) -> Management {
@@ -21,20 +23,19 @@ pub(crate) fn is_in_maintenance(record: &Record, view: &Alive, node: &NodeName) 
 }
 
 impl Planner<'_> {
-    /// Assigns an unassigned group to the node where an operator has started all of it, so that it keeps running there when
-    /// management resumes. Returns true if it did.
+    /// Assigns an unassigned group to the node where an operator has started its first members, so that they keep running
+    /// there when management resumes. Returns true if it did.
     pub(super) fn adopt(&mut self, group: &GroupSpec) -> bool {
         let record = &self.record;
-        let runs_on = |node: &&NodeName| {
-            let is_started = |member: &hearth_types::ResourceSpec| {
-                let state = record.states.get(&(member.id.clone(), (*node).clone()));
-                record.flag(&member.id, node).is_some() && state == Some(&ResourceState::Started)
-            };
-            self.view.alive.contains(*node)
-                && !self.view.leaving.contains(*node)
-                && group.resources.iter().all(is_started)
+        let running = |node: &NodeName| {
+            let runs = |it: &&ResourceSpec| record.flag(&it.id, node).is_some() && record.is_started(&it.id, node);
+            group.resources.iter().take_while(runs).count()
         };
-        let Some(node) = record.node_order.iter().find(runs_on).cloned() else { return false };
-        self.assign(group, Choice { node, cause: Cause::Placed, reason: "it was found running there".into() }).is_ok()
+        let stays = |node: &&NodeName| self.view.alive.contains(*node) && !self.view.leaving.contains(*node);
+        let mut found = record.node_order.iter().filter(stays).map(|node| (node.clone(), running(node)));
+        let Some((node, members)) = found.find(|(_, members)| *members > 0) else { return false };
+        let reason = group.resources.get(members).map(|next| format!("{} was not found running", next.id));
+        let choice = Choice { node, cause: Cause::Placed, reason: "it was found running there".into() };
+        self.set_limit(group, &Extent { members, reason }).and_then(|()| self.assign(group, choice)).is_ok()
     }
 }

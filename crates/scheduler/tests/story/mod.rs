@@ -192,6 +192,7 @@ impl Story {
             Some(group) if *group != "all" => vec![(*group).into()],
             _ => all.collect(),
         };
+        let overriding = |change| Entry::Override { request: request.clone(), change, by: "root".into() };
         match words {
             ["takeover", _, to] => {
                 let (to, by) = (Some((*to).into()), "takeover by root".into());
@@ -202,6 +203,10 @@ impl Story {
                 self.decide(Entry::Move { request, groups, to: None, away_from, by })
             }
             ["failback", _] => self.decide(Entry::Failback { request, groups, by: "failback by root".into() }),
+            ["node", "standby", node] => self.decide(overriding(Override::Standby((*node).into()))),
+            ["resource", "stop", name] => self.decide(overriding(Override::Disable(vec![(*name).into()]))),
+            ["resource", "start", name] => self.decide(overriding(Override::Enable(vec![(*name).into()]))),
+            ["resource", "restart", id] => self.decide(overriding(Override::Restart(vec![(*id).into()]))),
             ["clear"] => self.decide(Entry::Clear { request, subject: ClearSubject::All }),
             _ => panic!("what is {words:?}?"),
         }
@@ -234,11 +239,13 @@ impl Story {
     }
 
     fn report(&mut self, node: &str, resource: &str, what: &str, message: &str) {
-        let (code, message) = (Some(1), message.to_string());
+        let code = message.strip_prefix("exit ").map_or(1, |code| code.parse().expect("an exit code"));
+        let (code, message) = (Some(code), message.to_string());
         let what = match what {
             "started" => ReportKind::Started,
             "stopped" => ReportKind::Stopped,
             "running" => ReportKind::Running,
+            "stale" => ReportKind::Stale,
             "start-failed" => ReportKind::StartFailed { code, message },
             "stop-failed" => ReportKind::StopFailed { code, message },
             "monitor-failed" => ReportKind::MonitorFailed { code, message },

@@ -3,6 +3,9 @@
 #[path = "../story/mod.rs"]
 mod story;
 
+mod failures;
+mod overrides;
+
 use hearth_cib::{AttributeChange, Entry, Holder, ResourceState};
 use hearth_placement::{Model, Rules};
 use hearth_types::{
@@ -21,11 +24,12 @@ fn node(name: &str) -> NodeName {
 
 fn spec(id: String, exclusive: bool) -> ResourceSpec {
     let owns = if exclusive { BTreeSet::from([id.clone()]) } else { BTreeSet::new() };
+    let args = if exclusive { Vec::new() } else { vec!["CRM_meta_clone_max=3".to_owned()] };
     ResourceSpec {
         id: ResourceId::from(id),
         class: AgentClass::Heartbeat,
         agent: "ocf:heartbeat:any".into(),
-        args: Vec::new(),
+        args,
         kind: ResourceKind::Script,
         owns,
         timeouts: OpTimeouts::default(),
@@ -99,6 +103,7 @@ fn step(story: &mut Story) -> Vec<String> {
             Entry::Assign { group, node, .. } => said.push(format!("start {group} on {node}")),
             Entry::Migrate { group, node, .. } => said.push(format!("move {group} to {node}")),
             Entry::Unassign { group, .. } => said.push(format!("stop {group}")),
+            Entry::Limit { group, from: Some(from), .. } => said.push(format!("limit {group} from {from}")),
             _ => {}
         }
         story.decide(action.entry.clone());
@@ -178,7 +183,7 @@ fn a_replacement_starts_only_after_the_dependents_have_stopped() {
     story.tell("leaving b");
     story.decide(Entry::Unassign { group: "disk".into(), reason: "test".into() });
     story.tell("report b disk stopped");
-    assert_eq!(rest(&mut story), ["stop app", "start disk on a", "start app on c"]);
+    assert_eq!(rest(&mut story), ["limit app from app", "start disk on a", "start app on c"]);
 }
 
 /// Makes the DC plan by another text, without a change of the cluster state.

@@ -24,7 +24,14 @@ pub fn draw(seed: u64, nodes: Option<usize>) -> Plan {
         generator.incident(true);
     }
     let Generator { mut rng, episodes, .. } = generator;
-    Plan { seed, design, episodes, loads: rng.chance(700), driver_monitors: rng.chance(500) }
+    Plan {
+        seed,
+        design,
+        episodes,
+        loads: rng.chance(700),
+        driver_monitors: rng.chance(500),
+        uses_overrides: rng.chance(500),
+    }
 }
 
 struct Generator {
@@ -144,6 +151,10 @@ impl Generator {
     /// Adds an event and the one that reverses it. If `outermost`, another incident may happen between the two.
     fn incident(&mut self, outermost: bool) {
         match self.rng.below(if outermost { 22 } else { 14 }) {
+            0 if outermost => {
+                let name = self.primitive();
+                self.push_fault(Event::Restart(name));
+            }
             0..=2 => {
                 let crash = self.crash();
                 self.push_fault(crash);

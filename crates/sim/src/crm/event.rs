@@ -41,6 +41,8 @@ pub enum Event {
     Return,
     /// The configuration changes.
     Edit(Vec<Edit>),
+    /// `hearth resource restart` of a primitive.
+    Restart(String),
 }
 
 /// A fault of the whole cluster.

@@ -15,41 +15,16 @@ pub struct KnownGap {
 }
 
 /// All known gaps.
-pub const KNOWN_GAPS: [KnownGap; 7] = [
-    KnownGap {
-        kind: Kind::EarlyStart,
-        circumstance: Circumstance::CrossNodeRecovery,
-        reason: "a node that recovers or boots does not wait for a predecessor on another node",
-    },
-    KnownGap {
-        kind: Kind::EarlyStop,
-        circumstance: Circumstance::CrossNodeRecovery,
-        reason: "a node that recovers a resource does not wait for dependents on other nodes",
-    },
-    KnownGap {
-        kind: Kind::NotRestarted,
-        circumstance: Circumstance::CrossNodeRecovery,
-        reason: "a restart does not restart dependents on other nodes",
-    },
+pub const KNOWN_GAPS: [KnownGap; 2] = [
     KnownGap {
         kind: Kind::NotRunning,
-        circumstance: Circumstance::PartialGroup,
-        reason: "a group is assigned as a whole, so its head stays stopped if no node can run its tail",
-    },
-    KnownGap {
-        kind: Kind::NeedlessStop,
-        circumstance: Circumstance::EarlyPromotion,
-        reason: "an instance is promoted before the other starting instances have reported their scores",
+        circumstance: Circumstance::PartialClonedGroup,
+        reason: "an instance of a cloned group is placed as a whole, so its head stops where its tail cannot start",
     },
     KnownGap {
         kind: Kind::NeedlessStop,
         circumstance: Circumstance::FewerPromoted,
         reason: "promoted roles are numbered, so an instance that must change its number is demoted and promoted again",
-    },
-    KnownGap {
-        kind: Kind::WrongHealth,
-        circumstance: Circumstance::SparseClone,
-        reason: "health expects a clone instance on every node, whatever `clone-max` and the constraints allow",
     },
 ];
 

@@ -1,13 +1,13 @@
 //! Plays a plan on a simulated cluster.
 
 use super::design::{Design, Role};
-use super::event::{Edit, Episode, Event, Outage};
+use super::event::{Edit, Episode, Event, Flag, Outage};
 use super::journal::{Fact, Instance};
 use super::judge::{Judge, Kind, Violation};
 use crate::check::Checkers;
 use crate::layout::{Layout, LinkKind, ms};
 use crate::{Act, Mutant, Rng, World, story};
-use hearth_control::{Request, Status};
+use hearth_control::{Request, ResourceAction, Status};
 use hearth_types::Timestamp;
 use std::time::Duration;
 
@@ -34,6 +34,8 @@ pub struct Plan {
     pub loads: bool,
     /// True if the driver repeats monitors by itself, as hearthd does where it can.
     pub driver_monitors: bool,
+    /// True if `hearth resource stop` and `hearth node standby` take the place of the edits that mean the same.
+    pub uses_overrides: bool,
 }
 
 /// The result of a run.
@@ -73,6 +75,8 @@ struct Player<'a> {
     judged: usize,
     /// The time of the last event or agent action.
     active_at: Timestamp,
+    /// The edit that is in force by a command, and so is missing from resources.crm.
+    overridden: Option<Edit>,
 }
 
 impl Player<'_> {
@@ -88,7 +92,8 @@ impl Player<'_> {
         world.checkers = Checkers::only(&PROTOCOL_CHECKERS);
         world.site.journal = Some(Vec::new());
         let (design, rng) = (plan.design.clone(), Rng::new(plan.seed, "crm player"));
-        Player { plan, world, judge: Judge::new(design.clone()), design, rng, judged: 0, active_at: Timestamp::ZERO }
+        let judge = Judge::new(design.clone());
+        Player { plan, world, judge, design, rng, judged: 0, active_at: Timestamp::ZERO, overridden: None }
     }
 
     fn run(mut self) -> Outcome {
@@ -217,6 +222,9 @@ impl Player<'_> {
                 }
             }
             Event::Edit(edits) => self.edit(edits),
+            Event::Restart(name) => {
+                self.command(Request::Resource { action: ResourceAction::Restart, name: name.clone(), wait: true });
+            }
         }
     }
 
@@ -259,8 +267,53 @@ impl Player<'_> {
         }
     }
 
+    fn command(&mut self, request: Request) {
+        let node = *self.rng.pick(&self.running_daemons());
+        self.world.tell(format!("{request:?} on {}", self.world.site.name(node)));
+        self.world.request(node, request);
+    }
+
+    /// Begins or ends the override that stands for an edit.
+    fn switch_override(&mut self, edit: &Edit, on: bool) {
+        let action = if on { ResourceAction::Stop } else { ResourceAction::Start };
+        self.command(match edit {
+            Edit::Set(name, ..) => Request::Resource { action, name: name.clone(), wait: true },
+            Edit::Standby(Some(node)) => {
+                Request::NodeStandby { node: Some(self.world.site.name(*node).to_owned()), on, force: true, wait: true }
+            }
+            _ => return,
+        });
+    }
+
+    /// Carries out an edit by a command if that is possible, and returns the design that resources.crm must then describe.
+    /// `was_plain` says that nothing was disabled, unmanaged or in standby before, so that no command is refused.
+    fn apply_overrides(&mut self, edits: &[Edit], was_plain: bool) -> Design {
+        let is_in_force = |design: &Design, edit: &Edit| {
+            let mut again = design.clone();
+            again.apply(edit);
+            again == *design
+        };
+        if let Some(ended) = self.overridden.take_if(|edit| !is_in_force(&self.design, edit)) {
+            self.switch_override(&ended, false);
+        } else if let [edit @ (Edit::Set(_, Flag::Stopped, true) | Edit::Standby(Some(_)))] = edits
+            && self.plan.uses_overrides
+            && was_plain
+        {
+            self.switch_override(edit, true);
+            self.overridden = Some(edit.clone());
+        }
+        let mut written = self.design.clone();
+        match &self.overridden {
+            Some(Edit::Set(name, flag, _)) => written.apply(&Edit::Set(name.clone(), *flag, false)),
+            Some(_) => written.standby = None,
+            None => {}
+        }
+        written
+    }
+
     fn edit(&mut self, edits: &[Edit]) {
         let old = self.design.text();
+        let was_plain = ["target-role", "is-managed", "maintenance", "standby"].iter().all(|word| !old.contains(word));
         edits.iter().for_each(|edit| self.design.apply(edit));
         let new = self.design.text();
         for (sign, text, other) in [('-', &old, &new), ('+', &new, &old)] {
@@ -269,7 +322,7 @@ impl Player<'_> {
             }
         }
         self.judge.reconfigure(self.design.clone());
-        let text = self.design.misread(self.world.site.mutant).text();
+        let text = self.apply_overrides(edits, was_plain).misread(self.world.site.mutant).text();
         let layout = &mut self.world.site.layout;
         let current = layout.crm.last().map_or(0, |file| hearth_config::crm_digest(&file.text));
         if current == hearth_config::crm_digest(&text) {

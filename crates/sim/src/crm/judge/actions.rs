@@ -1,7 +1,7 @@
 //! The rules that must hold when an agent action begins: limits, orders and management.
 
 use super::edges::Edge;
-use super::{Circumstance, Judge, Kind, Phase, State, Violation};
+use super::{Judge, Kind, Phase, State, Violation};
 use crate::crm::design::{OrderKind, Role};
 use crate::crm::journal::{Action, Instance};
 use crate::layout::ms;
@@ -21,7 +21,7 @@ impl Judge {
             self.object(Kind::OverlappingActions, format!("{what} begins while its {other} is running"));
         }
         let must_vacate = self.down.contains(&instance.node) || self.isolated.contains(&instance.node);
-        if !self.design.is_managed(&instance.name, instance.node) && !(action == Action::Stop && must_vacate) {
+        if !(self.design.is_managed(&instance.name, instance.node) || (action == Action::Stop && must_vacate)) {
             self.object(Kind::UnmanagedTouched, format!("{what} begins although it is not managed"));
         }
         let found = match action {
@@ -73,21 +73,19 @@ impl Judge {
             let is_starting = self.predecessors(edge, node).any(|(_, state)| state.phase == Phase::Starting);
             instance.is(&edge.then) && !seems_up && (edge.kind != OrderKind::Optional || is_starting)
         };
-        let edge = self.binding.iter().filter(is_violated).min_by_key(|edge| self.crosses_nodes(edge, node))?;
+        let edge = self.binding.iter().find(is_violated)?;
         let text = format!("{what} begins before {} is {:?} ({:?} order)", edge.first.0, edge.first.1, edge.kind);
-        let crosses = self.activity.is_recovery && self.crosses_nodes(edge, node);
-        Some(Violation::new(self.now, Kind::EarlyStart, text).in_circumstance(Circumstance::CrossNodeRecovery, crosses))
+        Some(Violation::new(self.now, Kind::EarlyStart, text))
     }
 
     /// Returns the mandatory edges of a starting instance whose predecessor is not really running.
-    pub(super) fn edges_without_predecessor(&self, instance: &Instance) -> Vec<(Edge, bool)> {
+    pub(super) fn edges_without_predecessor(&self, instance: &Instance) -> Vec<Edge> {
         let node = instance.node;
         let is_broken = |edge: &&Edge| {
             let runs = self.predecessors(edge, node).any(|(_, it)| matches!(it.phase, Phase::Up | Phase::Uncertain));
             edge.kind == OrderKind::Mandatory && instance.is(&edge.then) && !runs
         };
-        let crosses = |edge: &Edge| self.activity.is_recovery && self.crosses_nodes(edge, node);
-        self.binding.iter().filter(is_broken).map(|edge| (edge.clone(), crosses(edge))).collect()
+        self.binding.iter().filter(is_broken).cloned().collect()
     }
 
     fn check_stop(&self, instance: &Instance, what: &str) -> Option<Violation> {
@@ -108,10 +106,8 @@ impl Judge {
                 OrderKind::StartOnly => false,
             }));
         }
-        let dependent = stranded.iter().min_by_key(|dependent| dependent.node != instance.node)?;
-        let violation = Violation::new(self.now, Kind::EarlyStop, format!("{what} begins while {dependent} is active"));
-        let crosses = self.activity.is_recovery && dependent.node != instance.node;
-        Some(violation.in_circumstance(Circumstance::CrossNodeRecovery, crosses))
+        let dependent = stranded.first()?;
+        Some(Violation::new(self.now, Kind::EarlyStop, format!("{what} begins while {dependent} is active")))
     }
 
     /// Objects if the daemon stops an instance and its optional predecessor at the same moment.

@@ -35,8 +35,6 @@ pub(super) struct Stop {
 pub(super) struct Activity {
     /// The time of the last event.
     pub began: Timestamp,
-    /// True if nodes have a reason to act without a plan of the DC.
-    pub is_recovery: bool,
     /// True if the previous episode was an outage.
     pub follows_outage: bool,
     pub failed: BTreeSet<Instance>,
@@ -78,6 +76,7 @@ impl Judge {
         });
         let is_required = !matches!(state.phase, Phase::Up | Phase::Starting)
             || (needs_restart && instance.role == Role::Started)
+            || state.must_restart
             || !state.broken_edges.is_empty()
             || !self.design.permits(name, node)
             || self.down.contains(&node)
@@ -130,7 +129,6 @@ impl Judge {
         };
         let needless = activity.stops.iter().filter(|stop| !explained.contains(&stop.instance)).map(violation);
         let hasty = activity.stops.iter().filter(|stop| self.undoes_early_promotion(stop)).map(violation);
-        let hasty = hasty.map(|it| it.in_circumstance(Circumstance::EarlyPromotion, true));
         let renumbered =
             renumbered.into_iter().map(|it| violation(it).in_circumstance(Circumstance::FewerPromoted, true));
         needless.chain(hasty).chain(renumbered).collect()
@@ -172,6 +170,7 @@ impl Judge {
             let was_starting = it.name == instance.name && it.role == Role::Started && started_at <= promoted_at;
             was_starting && it.node != instance.node && self.is_up(&it.name, Role::Promoted, it.node)
         };
-        self.activity.events == 1 && !is_required && starts.iter().any(takes_over)
+        // A second event or a failure changes the scores, and with them the best instance.
+        self.activity.events == 1 && self.activity.failed.is_empty() && !is_required && starts.iter().any(takes_over)
     }
 }

@@ -10,7 +10,7 @@ mod rest;
 mod status;
 
 use super::design::{Design, OrderKind, Role};
-use super::event::{Edit, Event, Flag, Outage};
+use super::event::{Event, Outage};
 use super::journal::{Action, Ending, Entry, Fact, Instance};
 use super::service::Params;
 use crate::layout::{ms, name as node_name};
@@ -64,16 +64,10 @@ pub enum Kind {
 /// A circumstance by which a known gap is recognised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Circumstance {
-    /// The two ends of the order were on different nodes, and the actions were not a move that the DC planned.
-    CrossNodeRecovery,
-    /// No node can run the whole group.
-    PartialGroup,
-    /// The demoted instance had been promoted while another instance was still to start.
-    EarlyPromotion,
+    /// The node cannot run the whole of a cloned group.
+    PartialClonedGroup,
     /// `promoted-max` was lowered, and an instance that stays promoted was demoted in between.
     FewerPromoted,
-    /// A clone is meant to have fewer instances than there are nodes.
-    SparseClone,
 }
 
 /// A broken rule.
@@ -120,8 +114,10 @@ enum Phase {
 struct State {
     phase: Phase,
     params: Option<Params>,
-    /// The mandatory edges whose predecessor went down under it. The flag marks [`Circumstance::CrossNodeRecovery`].
-    broken_edges: Vec<(Edge, bool)>,
+    /// The mandatory edges whose predecessor went down under it.
+    broken_edges: Vec<Edge>,
+    /// An operator has asked for its restart.
+    must_restart: bool,
 }
 
 impl State {
@@ -143,8 +139,6 @@ pub(super) struct Judge {
     states: BTreeMap<Instance, State>,
     /// The action that is running, by primitive and node.
     busy: BTreeMap<(String, usize), &'static str>,
-    /// The node on which each primitive last went down.
-    last_node: BTreeMap<String, usize>,
     unstartable: BTreeSet<(String, usize)>,
     /// The primitives that were on the node with the attribute `maintenance` when that was set.
     held_by_node: BTreeSet<String>,
@@ -167,7 +161,6 @@ impl Judge {
             now: Timestamp::ZERO,
             states: BTreeMap::new(),
             busy: BTreeMap::new(),
-            last_node: BTreeMap::new(),
             unstartable: BTreeSet::new(),
             held_by_node: BTreeSet::new(),
             down: BTreeSet::new(),
@@ -183,23 +176,13 @@ impl Judge {
         self.now = now;
         self.activity.announce(now, event);
         let nodes = 0..self.design.nodes;
-        // These edits make a node restart something in place, or let it catch up on a recovery.
-        let restarts = |edit: &Edit| match edit {
-            Edit::Port(_) | Edit::Level(_) | Edit::AddMember(..) => true,
-            Edit::Set(name, Flag::Stopped, false) => self.design.unit(name).is_none(),
-            Edit::Set(_, _, is_set) | Edit::MaintenanceMode(is_set) => !is_set,
-            Edit::NodeMaintenance(node) => node.is_none(),
-            _ => false,
-        };
-        self.activity.is_recovery |= match event {
-            Event::Edit(edits) => edits.iter().any(restarts),
-            Event::Return => self.outage.is_some(),
-            Event::Stop(_) | Event::Repair | Event::RestartDaemon(_) => false,
-            _ => true,
-        };
         match event {
             Event::Stop(node) => _ = self.down.insert(*node),
             Event::Repair => self.unstartable.clear(),
+            Event::Restart(name) => {
+                let instances = self.states.iter_mut().filter(|(it, _)| it.name == *name && it.role == Role::Started);
+                instances.for_each(|(_, state)| state.must_restart = true);
+            }
             Event::Return => self.outage = None,
             Event::Outage(outage) => {
                 self.outage = Some(*outage);
@@ -290,7 +273,8 @@ impl Judge {
             Action::Start => {
                 self.record_start(instance);
                 let broken_edges = self.edges_without_predecessor(instance);
-                self.states.insert(instance.clone(), State { phase: Phase::Starting, params: None, broken_edges });
+                let state = State { phase: Phase::Starting, params: None, broken_edges, must_restart: false };
+                self.states.insert(instance.clone(), state);
             }
             Action::Stop => {
                 self.record_stop(instance);
@@ -343,12 +327,10 @@ impl Judge {
 
     /// Marks the dependents that have just lost their last predecessor. They must be stopped.
     fn break_edges(&mut self, predecessor: &Instance) {
-        self.last_node.insert(predecessor.name.clone(), predecessor.node);
         let mandatory = |edge: &&Edge| edge.kind == OrderKind::Mandatory && predecessor.is(&edge.first);
         for edge in self.binding.iter().filter(mandatory) {
             for dependent in self.stranded_dependents(edge, predecessor) {
-                let crosses = self.activity.is_recovery && self.crosses_nodes(edge, dependent.node);
-                self.states.entry(dependent).and_modify(|state| state.broken_edges.push((edge.clone(), crosses)));
+                self.states.entry(dependent).and_modify(|state| state.broken_edges.push(edge.clone()));
             }
         }
     }
@@ -365,16 +347,6 @@ impl Judge {
         let dependents = self.states.iter().filter(|(it, state)| it.is(&edge.then) && state.is_active());
         let affected = dependents.filter(|(it, _)| !edge.same_node || it.node == predecessor.node);
         affected.filter(|(it, _)| !is_served(it.node)).map(|(it, _)| it.clone()).collect()
-    }
-
-    /// Returns true if a dependent on `node` can only learn about its missing predecessor from another node.
-    fn crosses_nodes(&self, edge: &Edge, node: usize) -> bool {
-        let (name, _) = &edge.first;
-        let is_clone = self.design.primitive(name).is_some_and(|(unit, _)| unit.clone.is_some());
-        let is_elsewhere = self.predecessors(edge, node).any(|(it, _)| it.node != node);
-        let is_here = self.predecessors(edge, node).any(|(it, _)| it.node == node);
-        let was_elsewhere = is_clone || self.last_node.get(name) != Some(&node);
-        !edge.same_node && (is_elsewhere || (!is_here && was_elsewhere))
     }
 
     fn is_up(&self, name: &str, role: Role, node: usize) -> bool {

@@ -93,10 +93,11 @@ impl Judge {
                 return violation(Kind::NotRestarted, &format!("keeps running without {}", edge.first.0));
             }
         }
-        let broken = state.broken_edges.iter().filter(|(edge, _)| self.edges.contains(edge));
-        let (edge, crosses) = broken.min_by_key(|(_, crosses)| *crosses)?;
-        let violation = violation(Kind::NotRestarted, &format!("was not restarted after {}", edge.first.0))?;
-        Some(violation.in_circumstance(Circumstance::CrossNodeRecovery, *crosses))
+        if state.must_restart {
+            return violation(Kind::NotRestarted, "was not restarted by `hearth resource restart`");
+        }
+        let edge = state.broken_edges.iter().find(|edge| self.edges.contains(edge))?;
+        violation(Kind::NotRestarted, &format!("was not restarted after {}", edge.first.0))
     }
 
     /// Returns true if the primitive may be started on the node, apart from its orders and colocations.
@@ -109,7 +110,7 @@ impl Judge {
     }
 
     /// Returns true if the primitive could take the role on the node while everything else stays where it is.
-    fn could_run(&self, unit: &Unit, name: &str, role: Role, node: usize) -> bool {
+    pub(super) fn could_run(&self, unit: &Unit, name: &str, role: Role, node: usize) -> bool {
         let vertex = (name.to_owned(), role);
         let mut needed = self.edges.iter().filter(|edge| edge.then == vertex && edge.kind != OrderKind::Optional);
         let has_predecessors = needed.all(|edge| {
@@ -150,6 +151,7 @@ impl Judge {
         let fits_whole = |node: usize| unit.enabled_members().iter().all(|it| self.is_available(&it.name, node));
         let node = idle.filter(|node| self.could_run(unit, name, role, *node)).max_by_key(|node| fits_whole(*node))?;
         let text = format!("{name} could be {role:?} on {}, but is not", node_name(node));
-        Some(Violation::new(now, Kind::NotRunning, text).in_circumstance(Circumstance::PartialGroup, !fits_whole(node)))
+        let is_partial = unit.clone.is_some() && !fits_whole(node);
+        Some(Violation::new(now, Kind::NotRunning, text).in_circumstance(Circumstance::PartialClonedGroup, is_partial))
     }
 }

@@ -1,6 +1,6 @@
 //! The rule that status and health match what is really running.
 
-use super::{Circumstance, Judge, Kind, Phase, Violation};
+use super::{Judge, Kind, Phase, Violation};
 use crate::crm::design::{Role, Unit};
 use crate::layout::name as node_name;
 use hearth_control::{GroupView, Status};
@@ -19,9 +19,7 @@ impl Judge {
         let text = |fact: &str| format!("health `{}` although {fact}: {}", status.health, status.summary);
         let down: Vec<&Unit> = self.design.units.iter().filter(|unit| self.is_short(unit)).collect();
         if down.is_empty() && is_failed {
-            let is_sparse = self.design.units.iter().any(|unit| self.is_sparse(unit));
-            let violation = violation(Kind::WrongHealth, text("every wanted resource is running"));
-            found.push(violation.in_circumstance(Circumstance::SparseClone, is_sparse));
+            found.push(violation(Kind::WrongHealth, text("every wanted resource is running")));
         }
         // Disabling a resource also disables what depends on it.
         let disabled =
@@ -78,11 +76,18 @@ impl Judge {
             >= if is_promoted { unit.promoted_max() } else { 1 }
     }
 
-    /// Returns how many instances of the unit are wanted: for a clone, one per permitted online node up to `clone-max`.
+    /// Returns how many instances of the unit are wanted: for a clone, one per permitted online node up to `clone-max`. A node
+    /// is not permitted if the instance would need an instance of another clone there, and none is running.
     fn wanted(&self, unit: &Unit) -> usize {
         let Some(clone) = unit.clone else { return 1 };
-        let is_permitted =
-            |node: &usize| self.design.permits(&unit.members[0].name, *node) && !self.down.contains(node);
+        let head = &unit.members[0].name;
+        let is_permitted = |node: &usize| {
+            let is_unstartable = self.unstartable.iter().any(|(_, other)| other == node);
+            let fits = self.is_up(head, Role::Started, *node)
+                || is_unstartable
+                || self.could_run(unit, head, Role::Started, *node);
+            self.design.permits(head, *node) && !self.down.contains(node) && fits
+        };
         (0..self.design.nodes).filter(is_permitted).count().min(clone.max.unwrap_or(usize::MAX)).max(1)
     }
 
@@ -91,9 +96,5 @@ impl Judge {
         let wanted = [(Role::Started, self.wanted(unit)), (Role::Promoted, self.wanted(unit).min(unit.promoted_max()))];
         let mut enabled = unit.members.iter().filter(|member| self.design.is_enabled(&member.name));
         enabled.any(|member| wanted.iter().any(|(role, count)| self.nodes_running(&member.name, *role).len() < *count))
-    }
-
-    fn is_sparse(&self, unit: &Unit) -> bool {
-        unit.clone.is_some() && !unit.meta.stopped && self.wanted(unit) < self.design.nodes
     }
 }

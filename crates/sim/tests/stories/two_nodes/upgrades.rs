@@ -118,7 +118,7 @@ fn an_order_that_comes_too_early_after_an_upgrade_is_refused_without_saying_how_
         replace(&mut cluster, node, NEWEST);
         cluster.run(ms(3000));
     }
-    let order = || Request::Maintenance { on: true, name: None, since: "noon".to_owned(), since_ms: 0 };
+    let order = || Request::NodeStandby { node: Some("b".into()), on: true, force: false, wait: true };
     let early = cluster.request(A, order());
     cluster.run(ms(100));
     let said = format!("{:?}", cluster.answered(early));
@@ -129,7 +129,7 @@ fn an_order_that_comes_too_early_after_an_upgrade_is_refused_without_saying_how_
     let later = cluster.request(A, order());
     cluster.run(ms(100));
     let said = format!("{:?}", cluster.answered(later));
-    assert!(said.contains("has begun"), "{said}");
+    assert!(said.contains("b is in standby"), "{said}");
 }
 
 #[test]

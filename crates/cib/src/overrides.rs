@@ -1,0 +1,132 @@
+//! Operator overrides: nodes in standby, and resources that are disabled or being restarted.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use hearth_types::{GroupSpec, NodeName, ResourceId, ResourceSpec};
+use serde::{Deserialize, Serialize};
+
+use crate::{Model, Record, Rejection};
+
+/// The first wire version with overrides, limits and [`crate::ReportKind::Stale`]. An older daemon could not read them.
+pub const OVERRIDES_FROM: u8 = 6;
+
+/// A change of the overrides.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Override {
+    /// Bans all resources from a node.
+    Standby(NodeName),
+    /// Ends the standby of a node.
+    Online(NodeName),
+    /// Stops the resources with these [`ResourceSpec::primitive`] names.
+    Disable(Vec<String>),
+    /// Lets these resources run again.
+    Enable(Vec<String>),
+    /// Stops these instances once. Those that are not active are ignored.
+    Restart(Vec<ResourceId>),
+}
+
+/// The overrides in force. They survive reloads and reboots, and end when their node or resource is removed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Overrides {
+    /// The nodes in standby, each with the user who asked for it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub standby: BTreeMap<NodeName, String>,
+    /// The disabled resources by [`ResourceSpec::primitive`] name, each with the user who stopped it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub disabled: BTreeMap<String, String>,
+    /// The instances that have yet to stop for a restart.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub restarting: BTreeSet<ResourceId>,
+}
+
+impl Overrides {
+    /// Returns true if there is no override.
+    pub fn is_empty(&self) -> bool {
+        self.standby.is_empty() && self.disabled.is_empty() && self.restarting.is_empty()
+    }
+
+    /// Returns the user who disabled a resource, or `None` if it is enabled.
+    pub fn disabled_by(&self, spec: &ResourceSpec) -> Option<&str> {
+        if self.disabled.is_empty() { None } else { self.disabled.get(spec.primitive()).map(String::as_str) }
+    }
+
+    /// Returns the members of a group that precede its first disabled member.
+    pub fn enabled_members<'a>(&self, group: &'a GroupSpec) -> &'a [ResourceSpec] {
+        let first_disabled = group.resources.iter().position(|member| self.disabled_by(member).is_some());
+        &group.resources[..first_disabled.unwrap_or(group.resources.len())]
+    }
+}
+
+impl Record {
+    pub(crate) fn apply_override(&mut self, change: &Override, by: &str) -> Result<(), Rejection> {
+        self.spoken_from(OVERRIDES_FROM)?;
+        match change {
+            Override::Standby(node) => {
+                self.node_mut(node)?;
+                self.overrides.standby.insert(node.clone(), by.into());
+            }
+            Override::Online(node) => drop(self.overrides.standby.remove(node)),
+            Override::Disable(names) => {
+                self.overrides.disabled.extend(names.iter().map(|name| (name.clone(), by.into())));
+            }
+            Override::Enable(names) => self.overrides.disabled.retain(|name, _| !names.contains(name)),
+            Override::Restart(ids) => {
+                let active: Vec<&ResourceId> = ids.iter().filter(|id| self.active_nodes(id).next().is_some()).collect();
+                self.overrides.restarting.extend(active.into_iter().cloned());
+            }
+        }
+        // A change of the configuration may have overtaken the command.
+        self.drop_obsolete_overrides();
+        self.note(format!("{change} by {by}"));
+        Ok(())
+    }
+
+    /// Adapts the overrides to a new model. A member that is added to a group that was disabled as a whole is disabled too.
+    pub(crate) fn carry_overrides(&mut self, before: &Model) {
+        if self.overrides.is_empty() {
+            return;
+        }
+        for group in &self.model.groups {
+            let Some((old, _)) = group.resources.iter().find_map(|member| before.resource(&member.id)) else {
+                continue;
+            };
+            let users: Option<Vec<&str>> =
+                old.resources.iter().map(|member| self.overrides.disabled_by(member)).collect();
+            let Some(by) = users.and_then(|users| users.first().copied()).map(String::from) else { continue };
+            let added = group.resources.iter().filter(|member| before.resource(&member.id).is_none());
+            self.overrides.disabled.extend(added.map(|member| (member.primitive().into(), by.clone())));
+        }
+        self.drop_obsolete_overrides();
+    }
+
+    /// Removes the overrides of nodes and resources that are no longer configured.
+    fn drop_obsolete_overrides(&mut self) {
+        if self.overrides.is_empty() {
+            return;
+        }
+        let (nodes, model) = (&self.nodes, &self.model);
+        let names: BTreeSet<&str> = model.resources().map(|(_, spec)| spec.primitive()).collect();
+        self.overrides.standby.retain(|node, _| nodes.contains_key(node));
+        self.overrides.disabled.retain(|name, _| names.contains(name.as_str()));
+        self.overrides.restarting.retain(|id| model.resource(id).is_some());
+    }
+}
+
+/// Writes the change as the words of its command, such as `node standby web1`.
+impl fmt::Display for Override {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Override::Standby(node) => write!(f, "node standby {node}"),
+            Override::Online(node) => write!(f, "node online {node}"),
+            Override::Disable(names) => write!(f, "resource stop {}", names.join(", ")),
+            Override::Enable(names) => write!(f, "resource start {}", names.join(", ")),
+            Override::Restart(ids) => {
+                write!(f, "resource restart {}", ids.iter().map(ResourceId::as_str).collect::<Vec<_>>().join(", "))
+            }
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! Stateless resources, which may start on another node while a lost node could still be running them.
+//!
+//! A resource is exclusive because of the keys that it owns, so a stateless one simply owns none.
+
+use crate::failing::is_called;
+use crate::haresources::is_built_in;
+use crate::report::{Report, error};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use core::ops::Range;
+use hearth_placement::Model;
+use hearth_types::{GroupSpec, ResourceKind, ResourceSpec};
+
+/// Applies the `stateless` lines of ha.cf.
+pub(crate) fn declare(groups: &mut [GroupSpec], names: &[(String, Range<usize>)], report: &mut Report) {
+    for (name, span) in names {
+        let resources = groups.iter_mut().flat_map(|group| &mut group.resources);
+        let accepted = resources.filter(|it| is_called(it, name)).map(make_stateless).reduce(|all, one| all && one);
+        match accepted {
+            Some(true) => {}
+            Some(false) => report.push(refusal(name, span)),
+            None if report.counts("unknown-resource") => {}
+            None => {
+                let ids: BTreeSet<&str> = groups.iter().flat_map(|it| &it.resources).map(|it| it.primitive()).collect();
+                let wrong = error("unknown-resource", span.clone(), format!("there is no resource `{name}`"));
+                let wrong = wrong.help("write it as in haresources or resources.crm, or only the part before its `::`");
+                report.push(wrong.nearest(name, ids.into_iter()));
+            }
+        }
+    }
+}
+
+/// Applies `meta stateless=true`. An inherited value skips the resources that cannot be stateless.
+pub(crate) fn declare_by_meta(groups: &mut [GroupSpec], model: &Model, report: &mut Report) {
+    let declared = model.primitives().filter(|(unit, it)| unit.meta_of(it, &model.defaults).stateless == Some(true));
+    let declared: BTreeMap<&str, _> = declared.map(|(_, member)| (member.id.text.as_str(), member)).collect();
+    for resource in groups.iter_mut().flat_map(|group| &mut group.resources) {
+        let Some(member) = declared.get(resource.primitive()) else { continue };
+        if !make_stateless(resource) && member.meta.stateless.is_some() {
+            report.push(refusal(&member.id.text, &member.id.at));
+        }
+    }
+}
+
+/// Makes a resource stateless. Returns false, and changes nothing, if two instances of it would conflict.
+fn make_stateless(resource: &mut ResourceSpec) -> bool {
+    let mut stateless = resource.clone();
+    stateless.owns.clear();
+    let is_service = resource.kind == ResourceKind::Script
+        && resource.owns.iter().all(|key| key.starts_with("script:"))
+        && !resource.is_right()
+        && !is_built_in(&resource.agent)
+        // A site's own script called `check` is told from the built-in check only by its key.
+        && stateless.is_check() == resource.is_check();
+    if is_service {
+        *resource = stateless;
+    }
+    is_service
+}
+
+fn refusal(name: &str, span: &Range<usize>) -> crate::Complaint {
+    error("not-stateless", span.clone(), format!("`{name}` cannot be stateless")).help(
+        "only services can: virtual IPs, file systems, virtual servers and promoted roles always have a single owner",
+    )
+}

@@ -1,0 +1,59 @@
+//! Compares the state of each group with what is wanted. Status, `/health` and the metrics all use the result.
+
+use crate::cluster::Cluster;
+use hearth_cib::Record;
+use hearth_control::{GroupHealth, GroupView};
+use hearth_scheduler::{Demand, Plan};
+use hearth_types::{GroupSpec, plain_name};
+use std::collections::BTreeSet;
+
+impl Cluster {
+    /// Fills in the health of all groups. `views` and the plan's placements are in the order of the cluster state.
+    pub(super) fn assess_health(&self, record: &Record, plan: &Plan, views: &mut [GroupView]) {
+        let groups = || record.model.groups.iter().zip(&*views);
+        let own: Vec<GroupHealth> = groups()
+            .zip(&plan.placements)
+            .map(|((group, view), it)| self.own_health(record, group, view, it.demand))
+            .collect();
+        let running: BTreeSet<_> =
+            groups().filter(|(_, view)| view.state == "started").filter_map(|(it, _)| clone_role(it)).collect();
+        for (at, (group, view)) in record.model.groups.iter().zip(views).enumerate() {
+            view.health = Some(match own[at] {
+                GroupHealth::Failed if own[root_cause(record, plan, at)] == GroupHealth::Changing => {
+                    GroupHealth::Changing
+                }
+                GroupHealth::Failed if clone_role(group).is_some_and(|it| running.contains(&it)) => {
+                    GroupHealth::Degraded
+                }
+                health => health,
+            });
+        }
+    }
+
+    /// Returns the health of a group without regard to other groups.
+    fn own_health(&self, record: &Record, group: &GroupSpec, view: &GroupView, demand: Demand) -> GroupHealth {
+        let is_unmanaged = || record.maintenance_of(&group.id).is_some() || self.unmanaged(record, group).is_some();
+        let is_restarting = || group.resources.iter().any(|member| record.overrides.restarting.contains(&member.id));
+        match (view.state.as_str(), demand) {
+            ("started", _) if is_unmanaged() => GroupHealth::Unmanaged,
+            ("started", _) => GroupHealth::Ok,
+            ("starting" | "stopping", _) => GroupHealth::Changing,
+            ("stopped", Demand::Disabled) => GroupHealth::Disabled,
+            ("stopped", Demand::Spare) => GroupHealth::Spare,
+            ("stopped", _) if is_restarting() => GroupHealth::Changing,
+            _ => GroupHealth::Failed,
+        }
+    }
+}
+
+/// Returns the clone of a group and whether the group is its promoted role, or `None` if it belongs to no clone.
+pub(super) fn clone_role(group: &GroupSpec) -> Option<(&str, bool)> {
+    group.resources.first().filter(|head| head.is_copy()).map(|_| plain_name(group.id.as_str()))
+}
+
+/// Follows the predecessors that the group at `at` is waiting for, and returns the index of the last one.
+pub(super) fn root_cause(record: &Record, plan: &Plan, at: usize) -> usize {
+    let awaited = |at: &usize| record.model.position(plan.placements.get(*at)?.waits_for.as_ref()?);
+    // Bounded, because orders may form a cycle.
+    std::iter::successors(Some(at), awaited).take(plan.placements.len()).last().unwrap_or(at)
+}

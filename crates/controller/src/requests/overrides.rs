@@ -1,0 +1,133 @@
+//! When a command that changes the overrides is complete, and how it ended.
+
+use crate::cluster::Cluster;
+use hearth_cib::{Override, Record};
+use hearth_control::Reply;
+use hearth_scheduler::{Alive, Plan};
+use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId, ResourceSpec};
+
+/// The most groups that a reply names as not running.
+const NAMED: usize = 10;
+
+/// Returns true if a group has enabled members and all of them are running on its node.
+pub(crate) fn is_running(record: &Record, group: &GroupSpec) -> bool {
+    let members = record.overrides.enabled_members(group);
+    !members.is_empty() && members.iter().all(|member| node_running(record, member).is_some())
+}
+
+fn node_running<'a>(record: &'a Record, spec: &'a ResourceSpec) -> Option<&'a NodeName> {
+    record
+        .active_nodes(&spec.id)
+        .find(|node| record.wants(&spec.id, node).is_some() && record.is_started(&spec.id, node))
+}
+
+/// Returns the resources that a change names.
+fn subjects<'a>(record: &'a Record, change: &'a Override) -> impl Iterator<Item = (&'a GroupSpec, &'a ResourceSpec)> {
+    record.model.resources().filter(move |(_, spec)| match change {
+        Override::Standby(node) | Override::Online(node) => record.flag(&spec.id, node).is_some(),
+        Override::Disable(names) | Override::Enable(names) => names.iter().any(|name| name == spec.primitive()),
+        Override::Restart(ids) => ids.contains(&spec.id),
+    })
+}
+
+/// Returns a group in which the change itself has not taken effect yet.
+fn unfinished<'a>(record: &'a Record, change: &'a Override) -> Option<&'a GroupSpec> {
+    let has_instance = |name: &str| {
+        subjects(record, change).any(|(_, it)| it.primitive() == name && node_running(record, it).is_some())
+    };
+    let is_open = |spec: &ResourceSpec| match change {
+        Override::Standby(node) => record.is_admitted(node),
+        Override::Online(_) => false,
+        Override::Disable(_) => record.active_nodes(&spec.id).next().is_some(),
+        Override::Enable(_) => spec.is_copy() && !has_instance(spec.primitive()),
+        Override::Restart(_) => record.overrides.restarting.contains(&spec.id),
+    };
+    subjects(record, change).find(|(_, spec)| is_open(spec)).map(|(group, _)| group)
+}
+
+fn success(record: &Record, change: &Override) -> String {
+    let mut nodes: Vec<&str> =
+        subjects(record, change).filter_map(|(_, it)| node_running(record, it)).map(NodeName::as_str).collect();
+    nodes.sort_unstable();
+    nodes.dedup();
+    let nodes = nodes.join(", ");
+    match change {
+        Override::Standby(node) => format!("{node} is in standby; `hearth node online {node}` ends that."),
+        Override::Online(node) => format!("{node} is online and can run resources again."),
+        Override::Disable(names) => format!("Stopped and disabled: {}.", names.join(", ")),
+        Override::Enable(names) => format!("Started on {nodes}: {}.", names.join(", ")),
+        Override::Restart(ids) => {
+            format!("Restarted on {nodes}: {}.", ids.iter().map(ResourceId::as_str).collect::<Vec<_>>().join(", "))
+        }
+    }
+}
+
+impl Cluster {
+    /// Returns the reply to a command that is complete, or that can get no further. `groups` should be running by then.
+    pub(super) fn override_outcome(
+        &self,
+        record: &Record,
+        change: &Override,
+        groups: &[GroupId],
+        took_ms: u64,
+        alive: impl FnOnce() -> Alive,
+    ) -> Option<Reply> {
+        let is_down =
+            |group: &&GroupSpec| !is_running(record, group) && !record.overrides.enabled_members(group).is_empty();
+        let down = || groups.iter().filter_map(|id| record.model.group(id)).filter(is_down);
+        let unfinished = unfinished(record, change);
+        if unfinished.is_none() && down().next().is_none() {
+            return Some(Reply::Done { text: success(record, change), took_ms, notes: Vec::new() });
+        }
+        if record.may_be_active.keys().any(|(id, node)| self.is_changing(record, id, node)) {
+            return None;
+        }
+        let plan = Some(hearth_scheduler::plan(record, &alive())).filter(|plan| plan.actions.is_empty())?;
+        let explain = |group: &GroupSpec| format!("{} is not running: {}", group.id, reason(record, &plan, group));
+        let (group, reason) = match unfinished {
+            Some(group) if !matches!(change, Override::Enable(_)) => {
+                (group, format!("{} has not stopped: {}", group.id, reason(record, &plan, group)))
+            }
+            None if matches!(change, Override::Standby(_)) => {
+                let notes = down().take(NAMED).map(explain).collect();
+                return Some(Reply::Done { text: success(record, change), took_ms, notes });
+            }
+            _ => unfinished.or_else(|| down().next()).map(|group| (group, explain(group)))?,
+        };
+        Some(Reply::Failed { reason, help: Some(format!("the command stays in force; see `hearth why {}`", group.id)) })
+    }
+
+    /// Returns true if a node is still working on a resource.
+    fn is_changing(&self, record: &Record, id: &ResourceId, node: &NodeName) -> bool {
+        let Some((group, _)) = record.model.resource(id).filter(|_| record.is_admitted(node)) else { return false };
+        let is_wanted = record.wants(id, node).is_some();
+        let is_stuck = |member: &ResourceSpec| {
+            let has_failed = |action| record.failure_count(&member.id, node, action) > 0;
+            record.is_blocked(&member.id, node)
+                || (is_wanted && has_failed(OpAction::Start))
+                || (has_failed(OpAction::Monitor) && self.config.failing.on_fail(&member.id).waits_for_people())
+        };
+        let is_settled = is_wanted && record.is_started(id, node);
+        !is_settled
+            && !group.resources.iter().any(is_stuck)
+            && record.maintenance_of(&group.id).is_none()
+            && self.unmanaged(record, group).is_none()
+    }
+}
+
+/// Returns why a group is in its present state.
+fn reason(record: &Record, plan: &Plan, group: &GroupSpec) -> String {
+    let failed_stop = group.resources.iter().find_map(|member| {
+        let node = record.active_nodes(&member.id).find(|node| record.is_blocked(&member.id, node))?;
+        Some(format!("the stop of {} failed on {node}", member.id))
+    });
+    let lost = || {
+        let node = group.resources.iter().find_map(|member| record.waits_for_lost(member))?;
+        Some(format!("it may still be active on {node}, which is offline"))
+    };
+    let planned = || {
+        let placement = plan.placements.get(record.model.position(&group.id)?)?;
+        Some(placement.blocked.clone().unwrap_or_else(|| placement.reason.clone()))
+    };
+    failed_stop.or_else(lost).or_else(planned).unwrap_or_default()
+}

@@ -1,0 +1,98 @@
+//! Runs part of a group: the members before one that is disabled, is being restarted, cannot run or lacks a predecessor.
+
+use super::Planner;
+use crate::Cause;
+use crate::verdict::General;
+use crate::wanted::{Wish, missing, permitted_members};
+use alloc::format;
+use alloc::string::String;
+use hearth_cib::Entry;
+use hearth_types::{GroupSpec, NodeName, ResourceSpec};
+
+/// How much of a group should be running now.
+pub(super) struct Extent {
+    /// The number of leading members.
+    pub(super) members: usize,
+    /// Why the next member should not; `None` if the group is whole.
+    pub(super) reason: Option<String>,
+}
+
+impl Planner<'_> {
+    /// Returns the number of members that the group's assignment covers, or 0 if it has none.
+    pub(super) fn included(&self, group: &GroupSpec) -> usize {
+        if self.record.assignments.contains_key(&group.id) { self.record.included_members(group).len() } else { 0 }
+    }
+
+    /// Returns how much of a group should be running. A group of haresources has no `wish`.
+    pub(super) fn extent(&self, group: &GroupSpec, wish: Option<&Wish>) -> Extent {
+        let members = wish.map_or_else(|| permitted_members(&self.record, group), |wish| wish.members);
+        let lacking = wish.and_then(|wish| missing(wish, &self.wishes, self.included(group)));
+        if let Some(lacking) = lacking.filter(|lacking| lacking.from <= members && lacking.from < group.resources.len())
+        {
+            return Extent { members: lacking.from, reason: Some(format!("{} must run before it", lacking.group)) };
+        }
+        let reason = |next: &ResourceSpec| match self.disabled_reason(next) {
+            Some(reason) => reason,
+            None if self.record.overrides.restarting.contains(&next.id) => format!("{} is being restarted", next.id),
+            None => format!(
+                "{} cannot run{}",
+                next.id,
+                self.obstacles(group).map(|it| format!(": {it}")).unwrap_or_default()
+            ),
+        };
+        Extent { members, reason: group.resources.get(members).map(reason) }
+    }
+
+    fn disabled_reason(&self, member: &ResourceSpec) -> Option<String> {
+        let (by, name) = (self.record.overrides.disabled_by(member)?, member.primitive());
+        Some(format!("{name} was disabled by {by}; `hearth resource start {name}` starts it"))
+    }
+
+    /// Changes a group's limit to match an extent.
+    ///
+    /// # Errors
+    /// The cluster state refuses the limit, or a member that it would release is still stopping. That stop is completed, because
+    /// the member may have lost a predecessor meanwhile.
+    pub(super) fn set_limit(&mut self, group: &GroupSpec, extent: &Extent) -> Result<(), String> {
+        let included = self.record.included_members(group).len();
+        if extent.members == included {
+            return Ok(());
+        }
+        let node = self.record.assignments.get(&group.id).map(|assignment| &assignment.node);
+        let is_active = |member: &&ResourceSpec| node.is_some_and(|node| self.record.flag(&member.id, node).is_some());
+        if let Some(member) = group.resources.iter().take(extent.members).skip(included).find(is_active) {
+            return Err(format!("{} is being stopped", member.id));
+        }
+        let from = group.resources.get(extent.members).map(|member| member.id.clone());
+        let reason = extent.reason.clone().unwrap_or_else(|| "all members can run".into());
+        self.act(Entry::Limit { group: group.id.clone(), from, reason: reason.clone() }, Cause::Member, &reason)
+    }
+
+    /// Applies the overrides to a group of haresources on its node. Returns why it is not whole, if it is not.
+    pub(super) fn apply_overrides(&mut self, group: &GroupSpec, node: &NodeName) -> Option<String> {
+        if self.record.overrides.is_empty() && self.record.limits.is_empty() {
+            return None;
+        }
+        let extent = self.extent(group, None);
+        let can_act = General::of(&self.record, self.view, node).can_act();
+        can_act.then(|| self.set_limit(group, &extent).err()).flatten().or(extent.reason)
+    }
+
+    /// Keeps a group without a node if its first member is disabled. Returns `None` if that is not the case, or if the group
+    /// must first wait for its dependents or its node.
+    pub(super) fn keep_disabled(
+        &mut self,
+        group: &GroupSpec,
+        current: Option<&NodeName>,
+    ) -> Option<(String, Option<String>)> {
+        let reason = self.disabled_reason(group.resources.first()?)?;
+        let Some(node) = current else { return Some((reason.clone(), Some(reason))) };
+        let waits = self.wishes.get(&group.id).is_some_and(|wish| self.stops_first(wish, 0).is_some());
+        if waits || !General::of(&self.record, self.view, node).can_act() {
+            return None;
+        }
+        let entry = Entry::Unassign { group: group.id.clone(), reason: reason.clone() };
+        let refused = self.act(entry, Cause::Requested, &reason).err();
+        Some((reason.clone(), Some(refused.unwrap_or(reason))))
+    }
+}

@@ -1,0 +1,293 @@
+//! Describes the cluster state to the scoring engine, and obtains a placement from it.
+
+use crate::Alive;
+use crate::choose::unmanaged::management;
+use crate::verdict::{General, Obstacle, obstacle_by};
+use alloc::collections::BTreeMap;
+use alloc::string::ToString;
+use alloc::vec;
+use alloc::vec::Vec;
+use hearth_cib::{Record, RequestedPlacement, ResourceState};
+use hearth_graph::Management;
+use hearth_placement::{Model, Place, Present, Score, Unit};
+use hearth_types::{
+    FailurePolicy, FailureScope, GroupId, GroupSpec, NodeName, OnFail, OpAction, ResourceSpec, copy_name, plain_name,
+    promoted_name,
+};
+
+/// What counts more than any score that people write, and less than what they ask for: who reaches more ping targets (R-MEM-9).
+const REACH: i64 = 400_000;
+
+/// Units of the file and what they are called in the record.
+pub(super) struct Groups<'a> {
+    pub(super) record: &'a Record,
+    pub(super) view: &'a Alive,
+    pub(super) model: &'a Model,
+}
+
+/// Units that are placed under other conditions than the rest, by their indices in the model.
+#[derive(Clone, Default)]
+struct Exceptions {
+    /// These may start on quarantined nodes.
+    unquarantined: Vec<usize>,
+    /// These may run only where an operator has moved them.
+    confined: Vec<usize>,
+}
+
+impl<'a> Groups<'a> {
+    /// The group of a unit on a node: its copy there, or the only one.
+    fn on(&self, unit: &Unit, node: &NodeName) -> GroupId {
+        match &unit.clone {
+            Some(_) => GroupId::from(copy_name(&unit.id().text, node.as_str())),
+            None => GroupId::from(unit.id().text.as_str()),
+        }
+    }
+
+    /// Rights to be promoted, as far as the record has them.
+    pub(super) fn rights(&self, unit: &Unit) -> Vec<GroupId> {
+        let right = |number| GroupId::from(promoted_name(&unit.id().text, number));
+        (0..self.record.node_order.len()).map(right).take_while(|id| self.record.model.group(id).is_some()).collect()
+    }
+
+    /// Every group of a unit, or every right.
+    pub(super) fn all(&self, unit: &Unit, promoted: bool) -> Vec<GroupId> {
+        match (promoted && unit.clone.is_some(), &unit.clone) {
+            (true, _) => self.rights(unit),
+            (false, Some(_)) => self.record.node_order.iter().map(|node| self.on(unit, node)).collect(),
+            (false, None) => vec![GroupId::from(unit.id().text.as_str())],
+        }
+    }
+
+    pub(super) fn node_of(&self, group: &GroupId) -> Option<usize> {
+        let assignment = self.record.assignments.get(group)?;
+        self.record.node_order.iter().position(|name| *name == assignment.node)
+    }
+
+    /// Nodes on which a unit is to run by the record.
+    fn assigned(&self, unit: &Unit) -> Vec<usize> {
+        let names = self.record.node_order.iter().enumerate();
+        match &unit.clone {
+            None => self.node_of(&GroupId::from(unit.id().text.as_str())).into_iter().collect(),
+            Some(_) => {
+                names.filter(|(at, node)| self.node_of(&self.on(unit, node)) == Some(*at)).map(|(at, _)| at).collect()
+            }
+        }
+    }
+
+    /// Returns the place of every unit, and the facts that it rests on.
+    pub(super) fn place(&self) -> (Present<'a>, Vec<Place>) {
+        let mut exceptions = Exceptions::default();
+        let present = self.present(&exceptions);
+        let mut places = present.place();
+        let units = || self.model.units.iter().enumerate();
+        if !self.view.quarantined.is_empty() {
+            let is_down = |(at, unit): &(usize, &Unit)| {
+                places[*at].members.iter().all(|members| *members < unit.running(&self.model.defaults).len())
+            };
+            exceptions.unquarantined = units().filter(is_down).map(|(at, _)| at).collect();
+            if !exceptions.unquarantined.is_empty() {
+                places = self.present(&exceptions).place();
+            }
+        }
+        exceptions.confined = units().map(|(at, _)| at).filter(|at| self.defies_move(*at, &places)).collect();
+        let confined = self.confine(exceptions, &places);
+        (present, confined.unwrap_or(places))
+    }
+
+    /// Returns a placement in which moves beat `location inf:`, unless that would stop something or undo another move.
+    fn confine(&self, mut exceptions: Exceptions, before: &[Place]) -> Option<Vec<Place>> {
+        while !exceptions.confined.is_empty() {
+            let places = self.present(&exceptions).place();
+            let count = exceptions.confined.len();
+            exceptions.confined.retain(|unit| !places[*unit].nodes.is_empty());
+            if exceptions.confined.len() == count {
+                let running = |place: &Place| place.members.iter().sum::<usize>() + place.promoted.len();
+                let is_harmed = |unit: usize| {
+                    running(&places[unit]) < running(&before[unit])
+                        || (self.defies_move(unit, &places) && !self.defies_move(unit, before))
+                };
+                return (!(0..places.len()).any(is_harmed)).then_some(places);
+            }
+        }
+        None
+    }
+
+    /// Returns true if a unit is placed elsewhere than where an operator has moved it.
+    fn defies_move(&self, unit: usize, places: &[Place]) -> bool {
+        let node = places[unit].nodes.first().map(|at| &self.record.node_order[*at]);
+        self.move_of(&self.model.units[unit]).zip(node).is_some_and(|(placement, node)| !placement.allows(node))
+    }
+
+    /// Returns the move that is in force for a unit that is no clone.
+    fn move_of(&self, unit: &Unit) -> Option<&'a RequestedPlacement> {
+        let placements = &self.record.placements;
+        (unit.clone.is_none() && !placements.is_empty()).then(|| placements.get(&unit.id().text.as_str().into()))?
+    }
+
+    /// Returns true if a group is running on a node, or is being restarted there.
+    fn runs_or_will(&self, group: &GroupId, node: &NodeName) -> bool {
+        let is_there = |member: &ResourceSpec| {
+            let state = self.record.states.get(&(member.id.clone(), node.clone()));
+            matches!(state, Some(ResourceState::Started | ResourceState::Failed | ResourceState::Stale))
+        };
+        self.record
+            .model
+            .group(group)
+            .is_some_and(|spec| self.record.overrides.enabled_members(spec).iter().all(is_there))
+    }
+
+    /// Returns what is running where, the attributes and the disabled resources. No node is open yet.
+    pub(super) fn running(&self) -> Present<'a> {
+        let record = self.record;
+        let names: Vec<_> = record.node_order.iter().map(ToString::to_string).collect();
+        let mut present = Present::new(self.model, names);
+        for unit in &self.model.units {
+            for at in self.assigned(unit) {
+                unit.members.iter().for_each(|member| present.runs(&member.id.text, at, false));
+                let node = &record.node_order[at];
+                if unit.clone.is_some() && self.runs_or_will(&self.on(unit, node), node) {
+                    for name in unit.members.iter().map(|member| &member.id.text) {
+                        if let Some(score) = record.promotion_score(name, node).and_then(Score::parse) {
+                            present.set_promotion(name, at, score);
+                        }
+                    }
+                }
+            }
+            for at in self.rights(unit).iter().filter_map(|right| self.node_of(right)) {
+                unit.members.iter().for_each(|member| present.runs(&member.id.text, at, true));
+            }
+        }
+        let of_nodes = record.attributes.iter().filter_map(|(of, name, _)| Some((of.node()?, name)));
+        for (node, name) in of_nodes {
+            let at = record.node_order.iter().position(|known| known == node);
+            if let Some((at, value)) = at.zip(record.attribute(node, name)) {
+                present.set_attribute(at, name, value);
+            }
+        }
+        record.overrides.disabled.keys().for_each(|name| present.disable(name));
+        present
+    }
+
+    /// Returns all facts for a placement.
+    fn present(&self, exceptions: &Exceptions) -> Present<'a> {
+        let (record, mut present) = (self.record, self.running());
+        let is_held = |id: &GroupId| {
+            record.model.group(id).is_some_and(|it| management(record, self.view, it) != Management::Managed)
+        };
+        for (index, unit) in self.model.units.iter().enumerate() {
+            if self.all(unit, false).iter().all(is_held) {
+                present.suspend_target_role(index);
+            }
+        }
+        self.open_nodes(&exceptions.unquarantined, &mut present);
+        self.close_failed(&mut present);
+        self.ask(&mut present);
+        for unit in exceptions.confined.iter().map(|at| &self.model.units[*at]) {
+            let is_barred = |name: &NodeName| self.move_of(unit).is_some_and(|placement| !placement.allows(name));
+            let barred = record.node_order.iter().enumerate().filter(|(_, name)| is_barred(name));
+            barred.for_each(|(at, _)| present.close(&unit.members[0].id.text, at));
+        }
+        present
+    }
+
+    /// Opens the nodes that can run anything at all.
+    fn open_nodes(&self, unquarantined: &[usize], present: &mut Present<'_>) {
+        let (record, view) = (self.record, self.view);
+        let anything = GroupSpec { id: GroupId::from(""), preferred: Vec::new(), resources: Vec::new() };
+        let against = |view: &Alive| -> Vec<Option<Obstacle>> {
+            let of =
+                |name| obstacle_by(&General::without_quarantine(record, view, name), record, view, &anything, name);
+            record.node_order.iter().map(of).collect()
+        };
+        let mut obstacles = against(view);
+        // Rather a node on which something failed than none.
+        if view.failing.has(OnFail::Standby) && obstacles.iter().all(Option::is_some) {
+            obstacles = against(&Alive { failing: FailurePolicy::default(), ..view.clone() });
+        }
+        let mut open = Vec::new();
+        for (at, obstacle) in obstacles.iter().enumerate() {
+            match obstacle {
+                None if view.quarantined.contains_key(&record.node_order[at]) => present.open_for(unquarantined, at),
+                None => {
+                    present.open(at);
+                    open.push(at);
+                }
+                // What is there waits with it.
+                Some(obstacle) if obstacle.leave.is_none() => present.keep(at),
+                Some(_) => {}
+            }
+        }
+        let pings = |at: usize| record.nodes.get(&record.node_order[at]).map_or(0, |node| node.pings.0);
+        let most = open.iter().map(|at| pings(*at)).max().unwrap_or(0);
+        if open.iter().any(|at| pings(*at) < most) {
+            let single = self.model.units.iter().enumerate().filter(|(_, unit)| unit.clone.is_none());
+            for (unit, _) in single {
+                open.iter().filter(|at| pings(**at) == most).for_each(|at| present.like(unit, *at, Score::new(REACH)));
+            }
+        }
+    }
+
+    /// What failed there, and what the node has no carrier for.
+    fn close_failed(&self, present: &mut Present<'_>) {
+        let view = self.view;
+        let place = |name: &NodeName| self.record.node_order.iter().position(|node| node == name);
+        for (at, node) in self.record.node_order.iter().enumerate() {
+            let unservable = self.record.nodes.get(node).into_iter().flat_map(|node| &node.unservable);
+            unservable.for_each(|id| present.close(id.as_str(), at));
+            // A group that is already assigned stays, and its address waits for the conflict to end.
+            let elsewhere = view.foreign.keys().filter(|id| self.record.wants(id, node).is_none());
+            elsewhere.for_each(|id| present.close(id.as_str(), at));
+        }
+        if self.record.failures.is_empty() {
+            return;
+        }
+        let limits: BTreeMap<&str, i32> = self
+            .model
+            .primitives()
+            .filter_map(|(unit, member)| {
+                let limit = unit.meta_of(member, &self.model.defaults).threshold?.value();
+                (limit > 0).then_some((&*member.id.text, limit))
+            })
+            .collect();
+        for ((id, node, action), failure) in self.record.failures.iter() {
+            let (name, is_right) = plain_name(id.as_str());
+            let is_limit = |limit: &i32| u32::try_from(*limit).is_ok_and(|limit| failure.count >= limit);
+            let scope = self.record.spec(id).map_or(FailureScope::Instance, |spec| spec.failure_scope(failure.code));
+            let closes = match action {
+                OpAction::Start => true,
+                // Where people want to look first it stays; what is ignored moves nothing.
+                OpAction::Monitor if view.failing.on_fail(id) == OnFail::Ignore => false,
+                OpAction::Monitor if view.failing.on_fail(id).waits_for_people() => false,
+                OpAction::Monitor => scope != FailureScope::Instance || limits.get(name).is_some_and(is_limit),
+                _ => false,
+            };
+            match place(node).filter(|_| closes) {
+                Some(_) if scope == FailureScope::Cluster => {
+                    (0..self.record.node_order.len()).for_each(|at| present.close(name, at));
+                }
+                Some(at) if is_right => present.set_promotion(name, at, Score::NEVER),
+                Some(at) => present.close(name, at),
+                None => {}
+            }
+        }
+    }
+
+    /// What people asked for.
+    fn ask(&self, present: &mut Present<'_>) {
+        if self.record.placements.is_empty() {
+            return;
+        }
+        for (at, unit) in self.model.units.iter().enumerate() {
+            let rights = self.rights(unit);
+            let asked = |group: &GroupId| self.record.placements.get(group);
+            for (node, name) in self.record.node_order.iter().enumerate() {
+                if self.move_of(unit).is_some_and(|placement| placement.allows(name)) {
+                    present.ask(at, node);
+                }
+                if rights.iter().filter_map(asked).any(|placement| placement.allows(name)) {
+                    present.ask_promoted(at, node);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Translates the orders between units of resources.crm into orders between groups of the cluster state.
+
+use super::facts::Groups;
+use super::{ALL, After, Dependent, Wish, Wishes, has_limits};
+use alloc::vec;
+use alloc::vec::Vec;
+use hearth_placement::{Before, Present};
+use hearth_types::{GroupId, NodeName};
+
+impl Groups<'_> {
+    /// Adds all order constraints to the wishes.
+    pub(super) fn add_orders(&self, present: &Present<'_>, wishes: &mut Wishes) {
+        // The executor keeps the order within a group.
+        let joins_groups = |it: &Before| (it.first, it.first_promoted) != (it.then, it.then_promoted);
+        present.orders().filter(joins_groups).for_each(|before| self.add_start_order(&before, wishes));
+        present.ends().filter(joins_groups).for_each(|end| self.add_stop_order(&end, wishes));
+        link_neighbours(wishes);
+    }
+
+    /// Lets the instances of a clone start in the order of their nodes, and stop in reverse.
+    pub(super) fn start_one_by_one(&self, instances: &[GroupId], wishes: &mut Wishes) {
+        for (at, id) in instances.iter().enumerate() {
+            let Some(wish) = wishes.get_mut(id) else { continue };
+            let needs = self.needed_members(id, None);
+            let after = |first: &GroupId| After {
+                any: vec![(first.clone(), needs)],
+                from: 0,
+                is_strict: false,
+                propagates: false,
+                choice: None,
+            };
+            let dependent = |later: &GroupId| Dependent { group: later.clone(), from: 0, needs, is_strict: false };
+            wish.after.extend(instances[..at].iter().map(after));
+            wish.before.extend(instances[at + 1..].iter().map(dependent));
+        }
+    }
+
+    /// Lets an instance be promoted while it is running, and demoted before it stops.
+    pub(super) fn order_role(&self, right: &GroupId, instances: &[GroupId], wishes: &mut Wishes) {
+        for (node, instance) in self.record.node_order.iter().zip(instances) {
+            let needs = self.needed_members(instance, None);
+            if let Some(wish) = wishes.get_mut(right).filter(|wish| wish.node.as_ref() == Some(node)) {
+                let any = vec![(instance.clone(), needs)];
+                wish.after.push(After { any, from: 0, is_strict: true, propagates: true, choice: None });
+            }
+            if let Some(wish) = wishes.get_mut(instance).filter(|_| self.may_hold(right, node)) {
+                wish.before.push(Dependent { group: right.clone(), from: 0, needs, is_strict: true });
+            }
+        }
+    }
+
+    /// Returns true if a group is assigned to a node or may be active there.
+    fn may_hold(&self, group: &GroupId, node: &NodeName) -> bool {
+        let is_there = self.record.assignments.get(group).is_some_and(|assignment| assignment.node == *node);
+        let spec = self.record.model.group(group);
+        is_there || spec.is_some_and(|spec| spec.resources.iter().any(|it| self.record.flag(&it.id, node).is_some()))
+    }
+
+    /// Returns how many leading members of a group must be running for an order on `member`, or on the whole group.
+    ///
+    /// An order on a disabled member is not decided here: the placement gives its mandatory dependents no node.
+    fn needed_members(&self, id: &GroupId, member: Option<usize>) -> usize {
+        let enabled = self.record.model.group(id).map_or(0, |group| self.record.overrides.enabled_members(group).len());
+        member.map_or(enabled, |member| enabled.min(member + 1)).max(1)
+    }
+
+    /// Returns the position from which a group waits for an order on one of its members.
+    fn first_waiting(&self, member: usize) -> usize {
+        if has_limits(self.record) { member } else { 0 }
+    }
+
+    fn add_start_order(&self, before: &Before, wishes: &mut Wishes) {
+        let Before { is_strict, and_back, choice, .. } = *before;
+        let firsts = self.all(&self.model.units[before.first], before.first_promoted);
+        let from = self.first_waiting(before.then_member);
+        for then in self.all(&self.model.units[before.then], before.then_promoted) {
+            let Some(node) = wishes.get(&then).map(|wish| wish.node.clone()) else { continue };
+            // If there is an instance on its own node, that is the one it needs.
+            let beside = |group: &&GroupId| node.is_some() && wishes.get(*group).is_some_and(|wish| wish.node == node);
+            let any = firsts.iter().find(beside).map_or(&firsts[..], core::slice::from_ref).iter();
+            let any: Vec<_> =
+                any.map(|first| (first.clone(), self.needed_members(first, before.first_member))).collect();
+            // A member that has just been disabled also waits for its dependents.
+            let needs = before.first_member.map_or(ALL, |member| member + 1);
+            for (first, _) in any.iter().filter(|_| and_back) {
+                if let Some(first) = wishes.get_mut(first) {
+                    first.before.push(Dependent { group: then.clone(), from, needs, is_strict });
+                }
+            }
+            let Some(wish) = wishes.get_mut(&then) else { continue };
+            match wish.after.iter_mut().find(|after| choice.is_some() && (after.choice, after.from) == (choice, from)) {
+                Some(after) => after.any.extend(any),
+                None => wish.after.push(After { any, from, is_strict, propagates: is_strict && and_back, choice }),
+            }
+        }
+    }
+
+    /// Adds an order between two stops. For example, the address of a primary database is added after the promotion, but must
+    /// stay until after the demotion, because the replicas use it.
+    fn add_stop_order(&self, end: &Before, wishes: &mut Wishes) {
+        let firsts = self.all(&self.model.units[end.first], end.first_promoted);
+        let from = self.first_waiting(end.first_member.unwrap_or(0));
+        for then in self.all(&self.model.units[end.then], end.then_promoted) {
+            let waits_for_then = |wish: &Wish| wish.before.iter().any(|other| other.group == then);
+            let firsts = firsts.iter().filter(|first| !wishes.get(*first).is_some_and(waits_for_then));
+            let needs = self.needed_members(&then, None);
+            let dependent = |first: &GroupId| Dependent { group: first.clone(), from, needs, is_strict: false };
+            let firsts: Vec<Dependent> = firsts.map(dependent).collect();
+            if let Some(wish) = wishes.get_mut(&then) {
+                wish.before.extend(firsts);
+            }
+        }
+    }
+}
+
+/// Fills in the reverse edges of each order.
+fn link_neighbours(wishes: &mut Wishes) {
+    let mut ties: Vec<(GroupId, GroupId, bool)> = Vec::new();
+    for (id, wish) in wishes.iter() {
+        let first = wish.after.iter().flat_map(|after| &after.any);
+        ties.extend(first.map(|(first, _)| (first.clone(), id.clone(), true)));
+        ties.extend(wish.before.iter().map(|later| (later.group.clone(), id.clone(), false)));
+    }
+    for (id, other, is_behind) in ties {
+        if let Some(wish) = wishes.get_mut(&id) {
+            if is_behind { wish.behind.push(other) } else { wish.ahead.push(other) }
+        }
+    }
+}
