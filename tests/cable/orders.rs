@@ -1,7 +1,7 @@
 //! Real daemons keep order constraints, reload parameters and leave unmanaged resources alone, judged by the agent's own log.
 
 use crate::bench::{Bench, UDP};
-use crate::promoted::start_with;
+use crate::promoted::{start_node_with, start_with};
 use hearth_lab::{Files, wait_until};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -145,4 +145,26 @@ fn restarts_and_commands_keep_the_order_across_nodes() {
     assert!(path_on(&bench, "b", "volume.runs").exists());
     bench.order("a", &["node", "online"]);
     expect(&RESTART);
+}
+
+/// Harm: the first daemon stops the database that Pacemaker has handed over.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_first_start_in_maintenance_mode_keeps_running_services() {
+    let bench =
+        Bench::cold(Files { crm: Some(format!("{CRM}property maintenance-mode=true\n")), ..Files::default() }, UDP);
+    for file in ["volume.runs", "database.runs"] {
+        std::fs::write(path(&bench, file), "").unwrap();
+    }
+    let both_run =
+        |status: &hearth_control::Status| status.groups.iter().filter(|it| it.state == "started").count() == 2;
+    start_node_with(&bench, "a", "logged", AGENT);
+    await_that(&bench, "the probes", || {
+        ["volume.levels", "database.levels"].iter().all(|it| !lines(&bench, it).is_empty())
+    });
+    start_node_with(&bench, "b", "logged", AGENT);
+    bench.wait("a", "both are adopted", |status| status.wire >= Some(6) && both_run(status));
+    load(&bench, CRM);
+    await_that(&bench, "the deep monitor", || lines(&bench, "database.levels").contains(&"10".to_owned()));
+    expect(&bench, &[]);
 }

@@ -89,17 +89,21 @@ fn bench_of(machines: &[&str]) -> Bench {
 /// Starts all daemons, beside an agent `ocf:lab:KIND` that lies where agents do, on these machines alone.
 pub fn start_with(bench: &Bench, kind: &str, agent: &str) {
     for name in bench.cluster.lab.names() {
-        let machine = bench.cluster.lab.machine(&name).unwrap();
-        let place = format!(
-            "mkdir /run/over /run/work && \
-             mount -t overlay lab -o lowerdir=/usr/lib,upperdir=/run/over,workdir=/run/work /usr/lib && \
-             mkdir -p /usr/lib/ocf/resource.d/lab && cat /mnt/ha.d/agent >/usr/lib/ocf/resource.d/lab/{kind} && \
-             chmod +x /usr/lib/ocf/resource.d/lab/{kind}"
-        );
-        std::fs::write(bench.cluster.lab.room(&name).join("ha.d/agent"), agent).unwrap();
-        machine.run(&["sh", "-c", &place]).unwrap();
-        bench.cluster.start(&name).unwrap();
+        start_node_with(bench, &name, kind, agent);
     }
+}
+
+pub fn start_node_with(bench: &Bench, name: &str, kind: &str, agent: &str) {
+    let machine = bench.cluster.lab.machine(name).unwrap();
+    let place = format!(
+        "mkdir /run/over /run/work && \
+         mount -t overlay lab -o lowerdir=/usr/lib,upperdir=/run/over,workdir=/run/work /usr/lib && \
+         mkdir -p /usr/lib/ocf/resource.d/lab && cat /mnt/ha.d/agent >/usr/lib/ocf/resource.d/lab/{kind} && \
+         chmod +x /usr/lib/ocf/resource.d/lab/{kind}"
+    );
+    std::fs::write(bench.cluster.lab.room(name).join("ha.d/agent"), agent).unwrap();
+    machine.run(&["sh", "-c", &place]).unwrap();
+    bench.cluster.start(name).unwrap();
 }
 
 /// Waits until everything runs, and that machine is promoted and has the address.

@@ -184,6 +184,8 @@ pub(crate) fn begin(start: Start) -> Result<Node, StartError> {
     let mut fx = Effects::begin(Alerts::begin(cluster.ledger.record()));
     lease.recall_stop(&mut cluster, written_ago);
     resources.shadow = cluster.empty_shadow();
+    let is_new = !had_state && lease.inherited.is_empty();
+    resources.first_start = (is_new && cluster.config.graph.is_in_maintenance()).then(Default::default);
     // What was read back is durable.
     cluster.note_revocations(now);
     cluster.note_admissions();

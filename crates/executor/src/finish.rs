@@ -85,6 +85,9 @@ impl Executor {
                     (true, false) => {
                         note(out, NoteKind::FoundRunning, Some(id), "found running with other parameters: restarted")
                     }
+                    (false, _) if in_maintenance => {
+                        note(out, NoteKind::FoundRunning, Some(id), "found running while it is unmanaged")
+                    }
                     (false, _) => {
                         note(out, NoteKind::FoundRunning, Some(id), "found running, but it should not run here")
                     }

@@ -66,6 +66,7 @@ impl Executor {
         match (self.wanted(id), self.kept) {
             (wanted, true) if self.is_hands_off(it, wanted) => Intent::Rest,
             (false, true) if self.is_sent_from_here(id) => Intent::Rest,
+            (false, _) if self.awaits_adoption(it) => Intent::Rest,
             (false, _) => Intent::Stop,
             (true, true) => Intent::Run,
             (true, false) if it.is_address() || self.policy.stop_all_on_loss => Intent::Stop,

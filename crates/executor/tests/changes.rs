@@ -71,7 +71,7 @@ fn what_cannot_be_reloaded_is_restarted_with_its_dependents() {
 #[test]
 fn a_change_waits_for_the_files_that_come_with_it() {
     let mut world = running(ORDER);
-    world.handle(ExecutorInput::Context(Context { awaits_files: true, is_releasing: false }));
+    world.handle(ExecutorInput::Context(Context { awaits_files: true, ..Context::default() }));
     world.configure_as(with_args("port=2"));
     world.graph("primitive one Dummy meta is-managed=false");
     world.handle(ExecutorInput::Context(Context::default()));
@@ -163,7 +163,7 @@ fn a_lost_lease_and_a_shutdown_stop_unmanaged_resources() {
     world.rights(NOTHING);
     assert_eq!(world.actions(A_WHILE), ["stop two", "stop one"]);
     let mut world = running(&text);
-    world.handle(ExecutorInput::Context(Context { awaits_files: false, is_releasing: true }));
+    world.handle(ExecutorInput::Context(Context { is_releasing: true, ..Context::default() }));
     ["one", "two"].into_iter().for_each(|group| world.unassign(group));
     assert_eq!(world.actions(A_WHILE), ["stop two", "stop one"]);
 }

@@ -166,7 +166,8 @@ impl Lease {
         // A right that is back is one to what this node is given, not to what it was superseded in: the
         // other machine runs that, or both would go on with one disk until the agent's timeout.
         let owes = !self.watchdog.lost.is_empty();
-        let holding = owes || resources.executor.holds_anything();
+        // At a first start no other node can be waiting for the reset.
+        let holding = owes || (resources.executor.holds_anything() && resources.first_start.is_none());
         let keep = if owes { LeaseTerm::No } else { self.term };
         may_pet(now, keep, holding, cluster.config.cluster.timing.lease())
     }

@@ -5,6 +5,10 @@ use hearth_sim::{Mutant, World};
 
 /// Machines that can fence each other run what that file says.
 pub fn cluster(crm: &str, nodes: usize, seed: u64, mutant: Option<Mutant>) -> World {
+    World::settled(layout(crm, nodes), seed, mutant)
+}
+
+pub fn layout(crm: &str, nodes: usize) -> Layout {
     let mut layout = Layout::new(nodes);
     layout.stonith = true;
     let variant = layout.add_crm(crm);
@@ -18,5 +22,5 @@ pub fn cluster(crm: &str, nodes: usize, seed: u64, mutant: Option<Mutant>) -> Wo
         };
         spec.monitor = Some(ms(2000));
     }
-    World::settled(layout, seed, mutant)
+    layout
 }

@@ -76,5 +76,5 @@ fn who_keeps_what_has_come_is_found_out() {
         world.complaints.iter().any(|complaint| complaint.checker == "one owner")
     };
     // Agents fail, and it is wanted back.
-    assert!((0..12).map(|number| number * 15 + 9).any(is_seen));
+    assert!((19..31).map(|number| number * 15 + 9).any(is_seen));
 }

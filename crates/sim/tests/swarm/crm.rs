@@ -52,11 +52,14 @@ fn whatever_fails_or_is_edited_the_daemons_obey_the_crm_configuration() {
     }
 }
 
+/// Seeds outside the sample that show a gap which is too rare for it.
+const RARE_GAPS: [u64; 3] = [245, 293, 372];
+
 /// Harm: a gap that was closed stays on the list, and hides the same fault when it returns.
 #[test]
 fn every_known_gap_still_occurs() {
     let mut unseen: Vec<_> = KNOWN_GAPS.iter().collect();
-    for seed in SAMPLE {
+    for seed in RARE_GAPS.into_iter().chain(SAMPLE) {
         let violations = play(&draw(seed, None), None).violations;
         unseen.retain(|gap| violations.iter().all(|violation| violation.known_gap() != Some(gap)));
         if unseen.is_empty() {

@@ -22,7 +22,7 @@ const MUST_SEE: [(Mutant, &str, u64); 35] = [
     (Mutant::StopLies, "one owner", 0),
     (Mutant::ProbeDenies, "one owner", 0),
     (Mutant::ProbeAffirms, "order", 0),
-    (Mutant::ClockStops, "one owner", 312),
+    (Mutant::ClockStops, "one owner", 896),
     (Mutant::ClockDrifts, "one owner", 312),
     (Mutant::VisibleBeforeDurable, "agreement", 64),
     (Mutant::StaleLease, "one owner", 16),

@@ -71,7 +71,9 @@ fn a_group_is_started_to_its_end_beside_a_peer_that_runs_it() {
     must_rest_on(
         Mutant::IgnoresRefused,
         4_000_148_977,
-        "start a
+        "package a 5
+         package b 5
+         start a
          start b
          trouble a 300
          run 1012696us
@@ -140,7 +142,9 @@ fn a_deaf_node_takes_what_it_once_failed_to_start_when_that_failure_is_forgotten
     must_rest_on(
         Mutant::SilenceAccuses,
         6_500_124_102,
-        "start a
+        "package a 5
+         package b 5
+         start a
          start b
          run 444692us
          trouble b 300
