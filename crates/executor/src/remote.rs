@@ -28,9 +28,8 @@ struct Dependent<'a> {
 }
 
 impl Executor {
-    /// Returns true if a resource is being restarted in place and may have a mandatory dependent on another node.
-    pub(crate) fn restart_concerns_peers(&self, it: &Local, survey: &Survey) -> bool {
-        let Some(record) = self.record.as_ref().filter(|_| !self.remote_vertices(it).is_empty()) else { return false };
+    /// Returns true if a resource is being restarted in place, and the cluster state can say so.
+    fn is_restarting(&self, it: &Local, survey: &Survey) -> bool {
         let (id, intent) = (&it.spec.id, survey.intent(&it.spec.id));
         let is_restarting = match it.state {
             State::Running | State::Dirty(Why::Failed) => intent == Intent::Run && survey.must_stop(id),
@@ -41,11 +40,23 @@ impl Executor {
             }
             State::Unknown | State::Gone | State::Dirty(_) => false,
         };
+        is_restarting && self.wanted(id) && self.record.as_ref().is_some_and(|it| it.wire_version >= OVERRIDES_FROM)
+    }
+
+    /// Returns true if a resource is being restarted in place and may have a mandatory dependent on another node.
+    pub(crate) fn restart_concerns_peers(&self, it: &Local, survey: &Survey) -> bool {
+        let Some(record) = self.record.as_ref().filter(|_| !self.remote_vertices(it).is_empty()) else { return false };
         let is_only_here = |vertex: &Vertex| record.wants(&vertex.resource.as_str().into(), &self.local).is_some();
-        is_restarting
-            && record.wire_version >= OVERRIDES_FROM
-            && self.wanted(id)
+        self.is_restarting(it, survey)
             && !self.remote_vertices(it).iter().all(|vertex| !vertex.promoted && is_only_here(vertex))
+    }
+
+    /// Returns true if a restart is to be reported. Besides dependents, it delays starts and promotions on other nodes.
+    pub(crate) fn reports_restart(&self, it: &Local, survey: &Survey) -> bool {
+        let Some(edges) = self.graph.edges(&it.spec) else { return false };
+        let delays_others =
+            || (edges.is_awaited_remotely && edges.remote_dependents.is_empty()) || self.roles_of(it).next().is_some();
+        self.restart_concerns_peers(it, survey) || (delays_others() && self.is_restarting(it, survey))
     }
 
     /// Returns what the stop or start of a restart must wait for on other nodes.

@@ -135,7 +135,7 @@ impl Executor {
             let is_awaited = matches!(self.half(id), Some(Half::Awaits(_) | Half::Takes(_)));
             let stays_down = self.stays_down(record, id, survey);
             let Some(it) = self.resources.get(id) else { continue };
-            let is_stale = self.restart_concerns_peers(it, survey);
+            let is_stale = self.reports_restart(it, survey);
             let withholds_start = it.withholds_start && self.has_stale_dependent(it);
             let Some(it) = self.resources.get_mut(id) else { continue };
             it.withholds_start = withholds_start;

@@ -95,6 +95,9 @@ pub struct Edges {
     /// Those of them that may be running on another node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remote_dependents: Vec<Vertex>,
+    /// The start of a vertex that may be on another node waits for it.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_awaited_remotely: bool,
 }
 
 /// Whether Hearth may act on a resource. A later variant is more restrictive.
@@ -246,6 +249,9 @@ impl Compiled {
         if let Some(other) = self.edges_mut(&edge.other).filter(|_| edge.propagates) {
             other.dependents.push(vertex.clone());
             other.remote_dependents.extend((!edge.same_node).then(|| vertex.clone()));
+        }
+        if let Some(other) = self.edges_mut(&edge.other) {
+            other.is_awaited_remotely |= (action, edge.action) == (Action::Start, Action::Start) && !edge.same_node;
         }
         if let Some(edges) = self.edges_mut(vertex) {
             match action {

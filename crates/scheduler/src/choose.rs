@@ -381,6 +381,9 @@ impl<'a> Planner<'a> {
         if let Some(member) = group.resources.iter().find(|member| self.record.flag(&member.id, current).is_some()) {
             return (reason, Some(format!("{} is being stopped on {current}", member.id)));
         }
+        if let Some(instance) = self.wishes.get(&group.id).and_then(|wish| self.starting_instance(wish)) {
+            return (reason, Some(format!("{instance} is still starting")));
+        }
         let refused = self.assign(group, choice).err();
         (reason, refused)
     }

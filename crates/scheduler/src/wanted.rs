@@ -100,6 +100,8 @@ pub(crate) struct Dependent {
     pub(crate) needs: usize,
     /// It may not run without them.
     pub(crate) is_strict: bool,
+    /// Another instance of the same clone can serve it instead.
+    pub(crate) has_alternative: bool,
 }
 
 pub(crate) type Wishes = BTreeMap<GroupId, Wish>;

@@ -35,8 +35,9 @@ impl Planner<'_> {
                 let leaves = |wish: &Wish| wish.node.as_ref() != Some(&assignment.node) || is_stranded(wish);
                 self.included(group) <= later.from || self.wishes.get(&group.id).is_some_and(leaves)
             };
-            // A dependent that keeps running holds up nothing if the order is optional or the group migrates.
-            ((later.is_strict && !wish.is_live) || is_stopping())
+            // A dependent that keeps running holds up nothing if the order is optional, another instance serves it, or the
+            // group migrates.
+            ((later.is_strict && !later.has_alternative && !wish.is_live) || is_stopping())
                 && self.is_active(group, later.from, |node| self.record.is_admitted(node))
         };
         wish.before.iter().filter(|later| later.needs > kept).find(holds_up)

@@ -5,7 +5,7 @@ use super::{ALL, After, Dependent, Wish, Wishes, has_limits};
 use alloc::vec;
 use alloc::vec::Vec;
 use hearth_placement::{Before, Present};
-use hearth_types::{GroupId, NodeName};
+use hearth_types::{GroupId, NodeName, copy_name, plain_name};
 
 impl Groups<'_> {
     /// Adds all order constraints to the wishes.
@@ -29,7 +29,13 @@ impl Groups<'_> {
                 propagates: false,
                 choice: None,
             };
-            let dependent = |later: &GroupId| Dependent { group: later.clone(), from: 0, needs, is_strict: false };
+            let dependent = |later: &GroupId| Dependent {
+                group: later.clone(),
+                from: 0,
+                needs,
+                is_strict: false,
+                has_alternative: false,
+            };
             wish.after.extend(instances[..at].iter().map(after));
             wish.before.extend(instances[at + 1..].iter().map(dependent));
         }
@@ -44,7 +50,13 @@ impl Groups<'_> {
                 wish.after.push(After { any, from: 0, is_strict: true, propagates: true, choice: None });
             }
             if let Some(wish) = wishes.get_mut(instance).filter(|_| self.may_hold(right, node)) {
-                wish.before.push(Dependent { group: right.clone(), from: 0, needs, is_strict: true });
+                wish.before.push(Dependent {
+                    group: right.clone(),
+                    from: 0,
+                    needs,
+                    is_strict: true,
+                    has_alternative: false,
+                });
             }
         }
     }
@@ -69,6 +81,14 @@ impl Groups<'_> {
         if has_limits(self.record) { member } else { 0 }
     }
 
+    /// Returns true if a group has had its node for longer than an instance on that node has been assigned.
+    fn is_assigned_before(&self, group: &GroupId, instance: &GroupId) -> bool {
+        let assignments = &self.record.assignments;
+        let is_there = |node: &NodeName| copy_name(plain_name(instance.as_str()).0, node.as_str()) == instance.as_str();
+        let own = assignments.get(group).filter(|own| is_there(&own.node));
+        own.is_some_and(|own| assignments.get(instance).is_none_or(|other| own.id < other.id))
+    }
+
     fn add_start_order(&self, before: &Before, wishes: &mut Wishes) {
         let Before { is_strict, and_back, choice, .. } = *before;
         let firsts = self.all(&self.model.units[before.first], before.first_promoted);
@@ -77,14 +97,24 @@ impl Groups<'_> {
             let Some(node) = wishes.get(&then).map(|wish| wish.node.clone()) else { continue };
             // If there is an instance on its own node, that is the one it needs.
             let beside = |group: &&GroupId| node.is_some() && wishes.get(*group).is_some_and(|wish| wish.node == node);
-            let any = firsts.iter().find(beside).map_or(&firsts[..], core::slice::from_ref).iter();
+            let local = firsts.iter().find(beside);
+            let awaited = local.map_or(&firsts[..], core::slice::from_ref);
+            // A dependent that was there before that instance is served by the others, and is not stopped while it starts.
+            let came_first = local.is_some_and(|local| firsts.len() > 1 && self.is_assigned_before(&then, local));
+            let serving = if came_first { &firsts[..] } else { awaited };
             let any: Vec<_> =
-                any.map(|first| (first.clone(), self.needed_members(first, before.first_member))).collect();
+                serving.iter().map(|first| (first.clone(), self.needed_members(first, before.first_member))).collect();
             // A member that has just been disabled also waits for its dependents.
             let needs = before.first_member.map_or(ALL, |member| member + 1);
-            for (first, _) in any.iter().filter(|_| and_back) {
+            for first in awaited.iter().filter(|_| and_back) {
                 if let Some(first) = wishes.get_mut(first) {
-                    first.before.push(Dependent { group: then.clone(), from, needs, is_strict });
+                    first.before.push(Dependent {
+                        group: then.clone(),
+                        from,
+                        needs,
+                        is_strict,
+                        has_alternative: serving.len() > 1,
+                    });
                 }
             }
             let Some(wish) = wishes.get_mut(&then) else { continue };
@@ -104,7 +134,13 @@ impl Groups<'_> {
             let waits_for_then = |wish: &Wish| wish.before.iter().any(|other| other.group == then);
             let firsts = firsts.iter().filter(|first| !wishes.get(*first).is_some_and(waits_for_then));
             let needs = self.needed_members(&then, None);
-            let dependent = |first: &GroupId| Dependent { group: first.clone(), from, needs, is_strict: false };
+            let dependent = |first: &GroupId| Dependent {
+                group: first.clone(),
+                from,
+                needs,
+                is_strict: false,
+                has_alternative: false,
+            };
             let firsts: Vec<Dependent> = firsts.map(dependent).collect();
             if let Some(wish) = wishes.get_mut(&then) {
                 wish.before.extend(firsts);

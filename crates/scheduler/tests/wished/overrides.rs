@@ -49,3 +49,29 @@ fn a_restart_takes_the_dependents_along_and_moves_nothing() {
     let stops = ["limit web from web", "limit vip from vip", "limit data from db"];
     assert_eq!(rest(&mut story), [stops, ["start data on b", "start vip on b", "start web on a"]].concat());
 }
+
+const SERVED: &str = "primitive cache Dummy\nclone caches cache\nprimitive app Dummy\nlocation l app 100: c\n\
+                      order o Mandatory: caches app\n";
+
+/// Harm: a node never finishes its shutdown, because its instance waits for a dependent that others serve.
+#[test]
+fn an_instance_waits_for_a_remote_dependent_only_if_it_is_the_last() {
+    let mut story = cluster(&format!("{SERVED}location ban caches -inf: c"));
+    rest(&mut story);
+    story.tell("node standby a");
+    assert_eq!(rest(&mut story), ["stop caches@a"]);
+    story.tell("node standby b");
+    assert_eq!(rest(&mut story), ["stop app", "stop caches@b"]);
+}
+
+/// Harm: `hearth clear` restarts a healthy service.
+#[test]
+fn a_returning_instance_does_not_stop_the_dependent_on_its_node() {
+    let mut story = cluster(SERVED);
+    rest(&mut story);
+    story.tell("report c cache@c start-failed");
+    rest(&mut story);
+    assert_eq!(at(&story, "app"), "c");
+    story.tell("clear");
+    assert_eq!(rest(&mut story), ["start caches@c on c"]);
+}

@@ -120,7 +120,9 @@ impl Judge {
                 |edge: &Edge, it: &Instance| it.is(&edge.first) && (!edge.same_node || it.node == dependent.node);
             edges.iter().any(|edge| dependent.is(&edge.then) && explained.iter().any(|it| serves(edge, it)))
         };
-        while let Some(next) = stopped().find(|it| !explained.contains(it) && follows(&explained, it)) {
+        // Dependents stop first, so the cause may be gone before an instance in the middle of a chain has to stop.
+        let chain = || stopped().chain(self.states.keys());
+        while let Some(next) = chain().find(|it| !explained.contains(it) && follows(&explained, it)) {
             explained.insert(next);
         }
         let violation = |stop: &Stop| {
