@@ -39,3 +39,24 @@ fn state_and_recording_of_the_first_sealed_form_are_opened() {
 fn state_and_recording_of_the_second_sealed_form_are_opened() {
     opens("sealed-2");
 }
+
+/// Harm: after an upgrade a disabled resource starts, or a node in standby takes resources.
+#[test]
+fn overrides_and_limits_of_protocol_version_6_are_opened() {
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests");
+    let folder = tempfile::tempdir().unwrap();
+    for name in ["state", "log"] {
+        std::fs::copy(tests.join("stored/wire-6").join(name), folder.path().join(name)).unwrap();
+    }
+    // The same daemon wrote this recording, which has its configuration.
+    let recording = vault::recording(&tests.join("regressions/overrides-and-a-restart-across-nodes.rec")).unwrap();
+    let Some(Ok(Item::Head(head))) = Reader::new(&recording).unwrap().next() else { panic!("it has no head") };
+    let Begin::Start(start) = head.begin else { panic!("it begins in the middle") };
+    let (_storage, found) = Storage::open(folder.path()).unwrap();
+    assert_eq!((found.damage, found.torn), (None, false));
+    let controller = Controller::new(Start { state: found.state, log: found.log, ..*start }).unwrap();
+    let record = controller.record().unwrap();
+    assert_eq!(record.wire_version, 6);
+    assert!(record.overrides.standby.contains_key(&hearth_types::NodeName::new("h2")));
+    assert!(record.overrides.disabled.contains_key("backup") && record.is_excluded(&"backup".into()));
+}
