@@ -132,10 +132,14 @@ fn r_ledger_3_standby_node_whose_disk_runs_full() {
     let bench = bench.warm();
     let on_b = |words: &str| bench.cluster.lab.machine("b").unwrap().run(&["sh", "-c", words]).unwrap();
     on_b("cat /dev/zero > /mnt/state/fill 2>/dev/null || true");
-    // Whatever is decided next does not fit: the answer may be a refusal.
-    let refused = bench.cluster.hearth("a", &["standby", "--timeout", "2"]);
-    drop(refused);
-    bench.wait("b", "it cannot write its state", |status| status.summary.contains("cannot write its state"));
+    // The last page of the log may still have room, so decisions are made until one does not fit.
+    bench.wait("b", "it cannot write its state", |status| {
+        let is_full = status.summary.contains("cannot write its state");
+        if !is_full {
+            drop(bench.cluster.hearth("a", &["resource", "restart", "10.77.0.50/24/eth0", "--timeout", "2"]));
+        }
+        is_full
+    });
     on_b("rm /mnt/state/fill");
     bench.settled("a");
 }

@@ -52,7 +52,7 @@ pub struct Context {
     pub is_releasing: bool,
     /// A new resources.crm is being written. Changes wait for it, because it may alter the order or the management modes.
     pub awaits_files: bool,
-    /// The node has started in maintenance mode without state, and has no lease yet. Services that it finds keep running.
+    /// The node has started in maintenance mode without state, and is no member yet. Services that it finds keep running.
     #[serde(default)]
     pub is_first_start: bool,
 }

@@ -2,15 +2,12 @@
 
 use crate::Severity;
 use crate::admin::change_nodes::addition;
-use crate::admin::overrides::Command;
 use crate::admin::{KNOWN_WITHIN, Moves, changeable, maintenance};
-use crate::cluster::Cluster;
 use crate::effects::refused;
 use crate::node::Node;
 use crate::peers::node_list::{founders, member_params};
 use crate::requests::{Early, Wish};
 use crate::resources::node_attributes;
-use hearth_cib::Record;
 use hearth_config::{Config, ListChange};
 use hearth_control::{Reply, Request, Which};
 use hearth_types::{NodeName, Timestamp};
@@ -86,12 +83,16 @@ impl Node {
                 self.order(now, token, wish);
             }
             Request::NodeStandby { node, on, force, wait } => {
-                self.order_override(now, token, (wait, &by), |it, record| {
-                    it.standby_command(record, node.as_deref(), on, force)
-                });
+                let command = changeable(&self.cluster, &self.lease, &self.epoch)
+                    .and_then(|record| self.cluster.standby_command(record, node.as_deref(), on, force));
+                let wish = command.and_then(|command| self.requests.overriding(&self.cluster, command, wait, &by));
+                self.order(now, token, wish);
             }
             Request::Resource { action, name, wait } => {
-                self.order_override(now, token, (wait, &by), |it, record| it.resource_command(record, action, &name));
+                let command = changeable(&self.cluster, &self.lease, &self.epoch)
+                    .and_then(|record| self.cluster.resource_command(record, action, &name));
+                let wish = command.and_then(|command| self.requests.overriding(&self.cluster, command, wait, &by));
+                self.order(now, token, wish);
             }
             Request::Rewrite { before, text } => self.order_rewrite(now, token, (before, text, by)),
             Request::Move { name, from, to, wait } => {
@@ -147,19 +148,6 @@ impl Node {
             .and_then(|record| self.cluster.to_move(record, name.as_deref(), from.as_deref(), to));
         let wish =
             moves.and_then(|moves| self.requests.moving(&self.cluster, &self.dc, moves, format!("move by {by}"), wait));
-        self.order(now, token, wish);
-    }
-
-    fn order_override(
-        &mut self,
-        now: Timestamp,
-        token: u64,
-        (wait, by): (bool, &str),
-        validate: impl FnOnce(&Cluster, &Record) -> Result<Command, Reply>,
-    ) {
-        let command =
-            changeable(&self.cluster, &self.lease, &self.epoch).and_then(|record| validate(&self.cluster, record));
-        let wish = command.and_then(|command| self.requests.overriding(&self.cluster, command, wait, by));
         self.order(now, token, wish);
     }
 

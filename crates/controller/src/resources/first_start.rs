@@ -8,7 +8,7 @@ use hearth_executor::Rights;
 use hearth_types::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// Exists from such a start until the node holds a lease, or learns that the cluster already exists.
+/// Exists from such a start until the node is a member with a lease, or learns that the cluster already exists.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct FirstStart {
     /// When another node was first heard in an epoch.
@@ -21,13 +21,14 @@ impl FirstStart {
         let alive = cluster.members.peers().filter(|(_, peer)| peer.is_alive());
         let hears_epoch = alive.filter_map(|(_, peer)| peer.last_heartbeat.as_ref()).any(|beat| beat.epoch.is_some());
         let epoch_heard_at = self.epoch_heard_at.or(hears_epoch.then_some(now));
-        let is_latecomer = match cluster.ledger.record() {
-            Some(record) => record.nodes.get(&cluster.local).is_some_and(|node| node.unclean.is_some()),
+        let own = cluster.ledger.record().map(|record| record.nodes.get(&cluster.local));
+        let is_latecomer = match own {
+            Some(own) => own.is_some_and(|node| node.unclean.is_some()),
             // A founding member may hear of the epoch a moment before it is handed the cluster state.
             None => epoch_heard_at.is_some_and(|at| now.since(at) >= cluster.config.cluster.timing.deadtime),
         };
-        let has_lease = rights.is_some_and(|rights| rights.keep);
-        let waits = cluster.config.graph.is_in_maintenance() && !has_lease && !is_latecomer;
+        let is_member = own.flatten().is_some_and(|node| node.probed) && rights.is_some_and(|rights| rights.keep);
+        let waits = cluster.config.graph.is_in_maintenance() && !is_member && !is_latecomer;
         waits.then_some(FirstStart { epoch_heard_at })
     }
 }
