@@ -242,7 +242,7 @@ pub struct Record {
     /// For each group that is not run as a whole, the first member that must not run.
     #[serde(default, skip_serializing_if = "Table::is_empty")]
     pub limits: Table<GroupId, ResourceId>,
-    /// What operators have overridden.
+    /// The overrides that operators have set.
     #[serde(default, skip_serializing_if = "crate::Overrides::is_empty")]
     pub overrides: crate::Overrides,
 }

@@ -48,11 +48,11 @@ pub struct Policy {
 /// Circumstances of this node that the cluster state does not show.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Context {
-    /// The node is shutting down or is no member. It stops what is not assigned to it, even if that is unmanaged.
+    /// The node is shutting down or is not a member. It stops what is not assigned to it, even if that is unmanaged.
     pub is_releasing: bool,
     /// A new resources.crm is being written. Changes wait for it, because it may alter the order or the management modes.
     pub awaits_files: bool,
-    /// The node has started in maintenance mode without state, and is no member yet. Services that it finds keep running.
+    /// The node has started in maintenance mode without state, and is not a member yet. Services that it finds keep running.
     #[serde(default)]
     pub is_first_start: bool,
 }

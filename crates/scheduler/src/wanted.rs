@@ -173,7 +173,7 @@ pub(crate) struct Missing<'a> {
 
 /// Returns the missing predecessor that holds back the most members of a group.
 ///
-/// The first `running` members need only the predecessors that they may not run without. The others are to be started, and
+/// The first `running` members need only the predecessors that they may not run without. The others have yet to start, and
 /// also wait for predecessors that are about to start.
 pub(crate) fn missing<'a>(wish: &'a Wish, wishes: &Wishes, running: usize) -> Option<Missing<'a>> {
     let is_unmet = |after: &&After| {
