@@ -103,7 +103,7 @@ impl Record {
         self.drop_obsolete_overrides();
     }
 
-    /// Removes the overrides of nodes and resources that are no longer configured.
+    /// Removes the overrides of nodes and resources that are not in the configuration.
     fn drop_obsolete_overrides(&mut self) {
         if self.overrides.is_empty() {
             return;

@@ -15,7 +15,7 @@ use hearth_types::{
     promoted_name,
 };
 
-/// What counts more than any score that people write, and less than what they ask for: who reaches more ping targets (R-MEM-9).
+/// Reaching more ping targets outweighs every configured score, but not an operator's command (R-MEM-9).
 const REACH: i64 = 400_000;
 
 /// Units of the file and what they are called in the record.
@@ -227,7 +227,7 @@ impl<'a> Groups<'a> {
         }
     }
 
-    /// What failed there, and what the node has no carrier for.
+    /// Covers the failures on a node, and the resources for which it has no carrier.
     fn close_failed(&self, present: &mut Present<'_>) {
         let view = self.view;
         let place = |name: &NodeName| self.record.node_order.iter().position(|node| node == name);
@@ -272,7 +272,7 @@ impl<'a> Groups<'a> {
         }
     }
 
-    /// What people asked for.
+    /// Covers the moves that operators requested.
     fn ask(&self, present: &mut Present<'_>) {
         if self.record.placements.is_empty() {
             return;

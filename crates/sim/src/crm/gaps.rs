@@ -1,6 +1,6 @@
 //! The violations that the daemon is known to commit. Every other violation fails the tests.
 //!
-//! A test also fails when a listed gap no longer occurs, so this list can only shrink.
+//! A test also fails when a listed gap does not occur, so this list can only shrink.
 
 use super::judge::{Circumstance, Kind, Violation};
 
@@ -10,7 +10,7 @@ pub struct KnownGap {
     /// The kind of violation.
     pub kind: Kind,
     circumstance: Circumstance,
-    /// What the daemon lacks.
+    /// The cause of the violation in the daemon.
     pub reason: &'static str,
 }
 
