@@ -88,7 +88,7 @@ fn wrong_files_are_refused_in_words() {
 fn a_file_that_check_refuses_is_not_said_to_run() {
     for (lines, words) in [
         ("primitive twin IPaddr2 params ip=192.0.2.9", "192.0.2.9"),
-        ("primitive pdu stonith:fence_pdu", "pcmk_host_list"),
+        ("primitive board stonith:fence_ipmilan", "pcmk_host_list"),
         ("fencing_topology n1: missing", "no fence device"),
         ("location l vip rule 5: #is_dc eq true", "#is_dc"),
         ("node n3 attributes master-db=1001", "promotion score"),

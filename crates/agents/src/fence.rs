@@ -5,6 +5,9 @@
 //! it turns a machine off, no word of its own that the machine is on. One that takes a right away instead of power must have
 //! given it before.
 
+mod glue;
+mod unlisted;
+
 use crate::cancel::Cancel;
 use crate::manual::Manual;
 use crate::operation::span;
@@ -39,7 +42,7 @@ const KNOW_METADATA: [&str; 3] = ["metadata", "from fencing import", "import fen
 pub enum Way {
     /// As `fence_*`.
     Agent,
-    /// As `external/*`.
+    /// As a plugin of cluster-glue.
     Plugin,
 }
 
@@ -55,6 +58,8 @@ pub struct Device {
     /// What it calls the machine; none: that is told by the machine's own name, and only if the program knows a parameter
     /// for it.
     pub port: Option<String>,
+    /// No host list names the node, so the device must confirm that it controls it.
+    pub is_unlisted: bool,
     /// The parameter that names the machine, or `none` for no name; none: as the program says.
     pub argument: Option<String>,
     /// What it is told for an action where that is another word.
@@ -88,6 +93,9 @@ pub struct Shown {
 /// What the device said instead, in one line.
 pub async fn run(device: &Device, task: FenceTask, node: &str, timeout: Duration) -> Result<String, String> {
     let order = Order { device, node, timeout, until: Instant::now() + timeout };
+    if task != FenceTask::On {
+        order.confirm_target().await?;
+    }
     match device.way {
         Way::Agent => order.agent(task).await,
         Way::Plugin => order.plugin(task).await,
@@ -99,8 +107,12 @@ pub async fn run(device: &Device, task: FenceTask, node: &str, timeout: Duration
 /// # Errors
 /// It would fail.
 pub fn foresee(device: &Device, node: &str) -> Result<Vec<String>, String> {
-    let Some(manual) = device.manual.as_ref().filter(|_| device.way == Way::Agent) else { return Ok(Vec::new()) };
-    Order { device, node, timeout: Duration::ZERO, until: Instant::now() }.foresee(manual)
+    let order = Order { device, node, timeout: Duration::ZERO, until: Instant::now() };
+    match (device.way, &device.manual) {
+        (Way::Agent, _) if device.is_unlisted => order.foresee(order.require_node_parameter()?),
+        (Way::Agent, Some(manual)) => order.foresee(manual),
+        _ => Ok(Vec::new()),
+    }
 }
 
 /// Asks a device of another machine that it turns off, where it can be asked of one.
@@ -109,6 +121,7 @@ pub fn foresee(device: &Device, node: &str) -> Result<Vec<String>, String> {
 /// It does not say whether that is on.
 pub async fn look(device: &Device, node: &str, timeout: Duration) -> Result<(), String> {
     let order = Order { device, node, timeout, until: Instant::now() + timeout };
+    order.confirm_target().await?;
     if !order.registers() && order.may_look() {
         order.look().await?;
     }
@@ -431,21 +444,17 @@ impl Order<'_> {
         let ends = matches!(action, "off" | "reboot");
         let action = words.get(action).map_or(action, String::as_str);
         let timeout = self.until.saturating_duration_since(Instant::now());
-        let (mut env, mut args, mut stdin) = (environment(), Vec::new(), None);
-        match way {
+        let (env, stdin, (program, args)) = match way {
             Way::Agent => {
                 let lines = self.options(action).into_iter().map(|(name, value)| format!("{name}={value}\n"));
-                stdin = Some(lines.collect());
+                (environment(), Some(lines.collect()), (program.clone(), Vec::new()))
             }
             Way::Plugin => {
-                env.extend(params.iter().map(|(name, value)| (name.into(), value.into())));
-                args.push(action.into());
-                if matches!(action, "off" | "on" | "reset") {
-                    args.push(port.as_deref().unwrap_or(self.node).into());
-                }
+                let env = environment().into_iter().chain(params.iter().map(|(name, it)| (name.into(), it.into())));
+                (env.collect(), None, glue::command(program, action, port.as_deref().unwrap_or(self.node)))
             }
-        }
-        let done = spawn(Invocation { program: program.clone(), args, env, stdin, timeout, grace: GRACE }).await?;
+        };
+        let done = spawn(Invocation { program, args, env, stdin, timeout, grace: GRACE }).await?;
         if ends && matches!(done.ending, Ending::TimedOut { .. }) {
             shown.unclear.store(true, Ordering::Relaxed);
         }
@@ -462,7 +471,7 @@ fn believed(action: &str, done: &Finished) -> Result<String, String> {
 }
 
 fn environment() -> Vec<(OsString, OsString)> {
-    let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+    let path = format!("/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:{}", glue::HELPERS);
     vec![("PATH".into(), path.into()), ("LC_ALL".into(), "C".into())]
 }
 

@@ -88,7 +88,12 @@ impl Manual {
 
     /// Whether it knows that action; also if it names none at all.
     pub fn knows(&self, action: &str) -> bool {
-        self.actions.is_empty() || self.actions.iter().any(|known| known == action)
+        self.actions.is_empty() || self.declares(action)
+    }
+
+    /// Returns true if the metadata list this action.
+    pub fn declares(&self, action: &str) -> bool {
+        self.actions.iter().any(|known| known == action)
     }
 
     /// Returns the action that applies the `changed` parameters without a restart, if there is one for all of them.
@@ -102,7 +107,7 @@ impl Manual {
             let declared = self.parameters.iter().find(|parameter| parameter.name == *name);
             declared.is_some_and(|parameter| if is_legacy { !parameter.unique } else { parameter.reloadable })
         };
-        (self.actions.iter().any(|known| known == action) && changed.iter().all(is_reloadable)).then_some(action)
+        (self.declares(action) && changed.iter().all(is_reloadable)).then_some(action)
     }
 
     /// Whether a machine has to be told `on` when it joins.
@@ -118,6 +123,11 @@ impl Manual {
     /// The parameter that names the machine; none: it knows none, or does not say which it knows.
     pub fn machine(&self) -> Option<&str> {
         ["plug", "port", "nodename"].into_iter().map(|name| self.spelled(name)).find(|name| self.has(name))
+    }
+
+    /// Returns true if a parameter chooses among several machines. Agents that have `port_as_ip` declare `plug`, but ignore it.
+    pub fn selects_machine(&self) -> bool {
+        self.machine().is_some() && !self.has("port_as_ip")
     }
 
     /// A parameter of a fence agent as that spells it: `power-timeout` and `power_timeout` are one.

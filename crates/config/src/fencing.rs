@@ -2,9 +2,9 @@
 
 use crate::budget::SLOTS;
 use crate::ha_cf::{File, WrittenDevice};
-use crate::report::{Report, error, note, warning};
+use crate::report::{Report, error, nearest, note, warning};
 use crate::{
-    FenceKind, FileKind, SLOT_IO, SLOT_MARGIN, SLOT_NAME, SLOT_PATIENCE_MIN, TIEBREAKER_LEASE_MIN, slot_needs,
+    FenceKind, FileKind, Level, SLOT_IO, SLOT_MARGIN, SLOT_NAME, SLOT_PATIENCE_MIN, TIEBREAKER_LEASE_MIN, slot_needs,
 };
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -16,6 +16,14 @@ use hearth_types::NodeName;
 /// How long a fence program may take by default, as in Pacemaker.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(60);
 
+impl File {
+    /// Returns the nodes that may need fencing: all but the witnesses.
+    pub(crate) fn resource_nodes(&self) -> Vec<NodeName> {
+        let is_witness = |node: &NodeName| self.witnesses.iter().any(|(name, _)| name == node);
+        self.cluster.nodes.iter().filter(|node| !is_witness(node)).cloned().collect()
+    }
+}
+
 /// Takes the devices over, once the nodes are known, and says what is wrong with them.
 pub(crate) fn check(file: &mut File, report: &mut Report) {
     let mut written = core::mem::take(&mut file.stonith);
@@ -23,15 +31,17 @@ pub(crate) fn check(file: &mut File, report: &mut Report) {
         return;
     }
     let errors = report.complaints.len();
-    for device in written.iter_mut().filter(|written| written.device.kind == FenceKind::Disk) {
-        // Whoever is in the cluster has a slot; a witness runs nothing, and nobody has to end it.
-        let able = file.cluster.nodes.iter().filter(|node| !file.witnesses.iter().any(|(name, _)| name == *node));
-        device.device.targets = able.map(|node| (node.clone(), String::new())).collect();
+    let able = file.resource_nodes();
+    for written in &mut written {
+        if written.device.kind == FenceKind::Disk {
+            written.device.targets = able.iter().map(|node| (node.clone(), String::new())).collect();
+        }
+        written.add_unlisted(&able);
     }
     for device in &written {
-        names(file, device, report);
+        names(file, device, &written, report);
     }
-    let named_well = report.complaints.len() == errors;
+    let named_well = report.complaints[errors..].iter().all(|it| it.level != Level::Error);
     if let Some(span) = file.tiebreaker.clone() {
         // R-PAIR-1: the stronger one counts alone, so the weaker would be an option that does nothing.
         let title = "`tiebreaker` is never used beside a fence device: a lost machine is fenced, or nothing moves";
@@ -48,6 +58,7 @@ pub(crate) fn check(file: &mut File, report: &mut Report) {
     file.cluster.tiebreaker_disk = None;
     let at = written.last().map(|device| (device.file, device.kind.clone()));
     file.cluster.fencing.devices = written.into_iter().map(|written| written.device).collect();
+    drop_strangers(file);
     default_timeout(file, report);
     for gap in gaps(file).into_iter().filter(|_| named_well) {
         let (kind, span) = at.clone().unzip();
@@ -58,6 +69,22 @@ pub(crate) fn check(file: &mut File, report: &mut Report) {
         };
         report.push_of(kind.unwrap_or(FileKind::HaCf), wrong.help(way_out));
     }
+}
+
+/// Removes the targets that are not nodes, so that no check asks about them.
+fn drop_strangers(file: &mut File) {
+    let nodes = &file.cluster.nodes;
+    for device in &mut file.cluster.fencing.devices {
+        // The agent of a device for several machines must still be told which one to fence.
+        let is_shared = device.targets.len() > 1 && !device.params.iter().any(|it| matches!(&*it.0, "port" | "plug"));
+        let count = device.targets.len();
+        device.targets.retain(|target, _| nodes.contains(target));
+        if is_shared && device.targets.len() < count {
+            let unnamed = device.targets.iter_mut().filter(|(_, port)| port.is_empty());
+            unnamed.for_each(|(node, port)| *port = node.to_string());
+        }
+    }
+    file.cluster.fencing.topology.retain(|target, _| nodes.contains(target));
 }
 
 /// Gives fence programs their default timeout, unless the files set one.
@@ -76,7 +103,8 @@ fn default_timeout(file: &mut File, report: &mut Report) {
         .push(note("fence-timeout", span.clone(), title).help("if a device needs longer, write `timeout fence TIME`"));
 }
 
-fn names(file: &File, written: &WrittenDevice, report: &mut Report) {
+/// Reports the names in a device's definition that are not nodes. `all` are the devices of the cluster.
+fn names(file: &File, written: &WrittenDevice, all: &[WrittenDevice], report: &mut Report) {
     let nodes = &file.cluster.nodes;
     let known = || nodes.iter().map(NodeName::as_str);
     let stranger = |name: &NodeName| !nodes.contains(name);
@@ -85,9 +113,19 @@ fn names(file: &File, written: &WrittenDevice, report: &mut Report) {
         let wrong = error("unknown-node", span.clone(), title).help("write the machine that can use the device, or *");
         report.push(wrong.nearest(user.as_str(), known()));
     }
+    // A device may serve other clusters too. But a name that resembles a node without any device is probably a mistake.
+    let is_covered = |node: &NodeName| all.iter().any(|it| it.device.targets.contains_key(node));
+    let uncovered: Vec<NodeName> = file.resource_nodes().into_iter().filter(|node| !is_covered(node)).collect();
     for target in written.device.targets.keys().filter(|target| stranger(target)) {
-        let wrong = error("unknown-node", written.targets.clone(), format!("no `node` line names `{target}`"));
-        report.push_of(written.file, wrong.help(format!("nodes are: {}", known().collect::<Vec<_>>().join(" "))));
+        let same_host = |node: &NodeName| node.as_str().split('.').next() == target.as_str().split('.').next();
+        let is_mistake = uncovered.iter().any(same_host)
+            || nearest(target.as_str(), uncovered.iter().map(NodeName::as_str)).is_some();
+        let (span, title) = (written.targets.clone(), format!("no `node` line names `{target}`"));
+        let complaint = match is_mistake {
+            true => error("unknown-node", span, title),
+            false => warning("unused-target", span, title).label("this name is ignored"),
+        };
+        report.push_of(written.file, complaint.help(format!("nodes are: {}", known().collect::<Vec<_>>().join(" "))));
     }
 }
 

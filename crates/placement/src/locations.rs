@@ -2,10 +2,12 @@
 
 use crate::cluster::Cluster;
 use crate::compare::Numbers;
-use crate::model::{Comparison, Constraint, Role, Rule, Test, Wish, Worth};
+use crate::model::{Comparison, Constraint, Location, Model, Role, Rule, Test, Wish, Worth};
 use crate::score::{INFINITY, Score, add};
 use alloc::borrow::Cow;
+use alloc::string::String;
 use alloc::vec;
+use alloc::vec::Vec;
 
 impl Cluster<'_> {
     /// An attribute of a node: written, else set by an agent.
@@ -47,6 +49,17 @@ impl Cluster<'_> {
             },
         };
         if rule.any { rule.tests.iter().any(fits) } else { rule.tests.iter().all(fits) }
+    }
+
+    /// Returns true if a rule only tests attributes that are built in or written in the file.
+    fn is_fixed(&self, rule: &Rule) -> bool {
+        rule.tests.iter().all(|test| match test {
+            Test::Rule(inner) => self.is_fixed(inner),
+            Test::Date(_) => false,
+            Test::Defined(name, _) | Test::Compare { attribute: name, .. } => {
+                (0..self.nodes.len()).any(|node| self.attribute(node, name).is_some())
+            }
+        })
     }
 
     /// Every wish of locations for an item: node, score, position of the constraint. `promoted`: those for that role.
@@ -95,6 +108,26 @@ impl Cluster<'_> {
         });
         self.wishes(&item.around, false, |node, _, at| named[node] |= !names_all || is_exclusive(at));
         row.iter_mut().zip(&named).filter(|(_, named)| !**named).for_each(|(score, _)| *score = -INFINITY);
+    }
+}
+
+impl Model {
+    /// Returns the indices of the `nodes` that a location bans whatever happens at run time, and whether it has further bans that
+    /// depend on the date or on attributes that agents set.
+    pub fn fixed_bans(&self, location: &Location, nodes: Vec<String>) -> (Vec<usize>, bool) {
+        let cluster = Cluster::new(self, nodes);
+        let (mut banned, mut has_more) = (Vec::new(), false);
+        for wish in &location.wishes {
+            match wish {
+                Wish::Node(Score::NEVER, name) => banned.extend(cluster.node(&name.text)),
+                Wish::Node(..) => {}
+                Wish::Rule(rule) if rule.worth == Worth::Score(Score::NEVER) && cluster.is_fixed(rule) => {
+                    banned.extend((0..cluster.nodes.len()).filter(|node| cluster.holds(rule, *node)));
+                }
+                Wish::Rule(rule) => has_more |= !matches!(rule.worth, Worth::Score(score) if score != Score::NEVER),
+            }
+        }
+        (banned, has_more)
     }
 }
 

@@ -176,8 +176,10 @@ async fn check(
     if is_on && shown.called_off.load(Ordering::Relaxed) {
         return Err(format!("it calls {node} off while {node} is running: it controls another machine, or none"));
     }
-    for (other, mut device) in others.into_iter().filter(|(_, device)| device.way == Way::Agent) {
-        device.manual = manuals.of(&device.program, FenceTask::Reboot).await.ok();
+    for (other, mut device) in others {
+        if device.way == Way::Agent {
+            device.manual = manuals.of(&device.program, FenceTask::Reboot).await.ok();
+        }
         fence::look(&device, other.as_str(), order.timeout).await?;
         joining.keep(name, &other, &device.shown);
     }
@@ -222,8 +224,8 @@ fn as_agent(device: &FenceDevice, node: &NodeName, shown: Arc<Shown>) -> Option<
     let written = device.targets.get(node).filter(|port| !port.is_empty()).cloned();
     // One of several must be told which, also where it does not say that it can be.
     let named = device.params.iter().any(|(name, _)| matches!(name.as_str(), "port" | "plug"));
+    let FenceSettings { argument, words, tries, unlisted, .. } = device.settings.clone();
     let several = (device.targets.len() > 1 && !named).then(|| node.to_string());
-    let FenceSettings { argument, words, tries, .. } = device.settings.clone();
     Some(Device {
         program: (&device.program).into(),
         way: match device.kind {
@@ -233,6 +235,8 @@ fn as_agent(device: &FenceDevice, node: &NodeName, shown: Arc<Shown>) -> Option<
         },
         params: device.params.clone(),
         port: written.or(several),
+        // A heuristic switches nothing off, so it cannot hit the wrong machine.
+        is_unlisted: unlisted.contains(node) && !device.only_permits(),
         argument,
         words,
         tries,

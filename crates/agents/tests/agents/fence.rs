@@ -24,6 +24,7 @@ fn device(way: Way, script: &str, params: &[(&str, &str)], port: Option<&str>) -
         way,
         params,
         port: port.map(str::to_owned),
+        is_unlisted: false,
         argument: None,
         words: BTreeMap::new(),
         tries: BTreeMap::new(),
@@ -369,4 +370,53 @@ async fn megabytes_of_words_cost_nothing_but_their_time() {
     let device = asked(device).await;
     assert_eq!(run(&device, FenceTask::Off, "b", LONG).await, Ok("its status says off".into()));
     assert!(run(&device, FenceTask::On, "b", LONG).await.unwrap_err().len() < 400);
+}
+
+/// Harm: a device without a host list switches off another machine, or none, and the running node counts as fenced.
+#[tokio::test]
+async fn a_device_without_a_host_list_fences_only_the_nodes_that_it_confirms() {
+    let (plug, listing) = ("<parameter name='plug'/>", format!("{POWER}<action name='list'/>"));
+    let fixed = format!("{plug}<parameter name='port_as_ip'/>");
+    let script =
+        "case $action$machine in list*) echo 'b,uuid'; echo 'cc,';; statusplug=b) code=2;; status*) code=1;; esac";
+    for (parameters, actions, node, refusal) in [
+        (plug, &*listing, "b", None),
+        (plug, &listing, "c", Some("list does not name c")),
+        (plug, POWER, "b", None),
+        (plug, POWER, "c", Some("status of c exited with 1")),
+        (&fixed, POWER, "b", Some("always controls the same machine")),
+        ("<parameter name='ip'/>", &listing, "b", Some("always controls the same machine")),
+    ] {
+        let (site, device) = agent(parameters, actions, script, &[]);
+        let device = Device { is_unlisted: true, ..asked(device).await };
+        let result = run(&device, FenceTask::Off, node, LONG).await;
+        assert_eq!(content(&site, "told").contains("off"), refusal.is_none(), "{parameters} {node}: {result:?}");
+        assert!(refusal.map_or(result.is_ok(), |it| result.as_ref().is_err_and(|why| why.contains(it))), "{result:?}");
+    }
+    let (_site, silent) = device(Way::Agent, "exit 0", &[], None);
+    assert!(run(&Device { is_unlisted: true, ..silent }, FenceTask::Off, "b", LONG).await.is_err());
+}
+
+/// Harm: after a migration from Pacemaker no sbd daemon reads the disk, and every fence succeeds without effect.
+#[tokio::test]
+async fn sbd_without_its_daemon_fences_nobody() {
+    let (site, plugin) = device(Way::Plugin, "", &[], None);
+    let program = site.path().join("external/sbd");
+    std::fs::create_dir(site.path().join("external")).unwrap();
+    crate::support::program(&program, "#!/bin/sh\necho b\n");
+    let result = run(&Device { program, is_unlisted: true, ..plugin }, FenceTask::Reboot, "b", LONG).await;
+    assert!(result.as_ref().is_err_and(|why| why.contains("sbd daemon is not running")), "{result:?}");
+}
+
+#[tokio::test]
+async fn a_library_of_cluster_glue_is_run_by_its_loader() {
+    let (site, plugin) = device(Way::Plugin, "", &[("password", "secret")], None);
+    std::fs::create_dir(site.path().join("sbin")).unwrap();
+    let loader = format!("#!/bin/sh\necho \"$* $password\" >>{}/told; echo a b\n", site.path().display());
+    crate::support::program(&site.path().join("sbin/stonith"), &loader);
+    let plugin = Device { program: site.path().join("lib/stonith2/baytech.so"), is_unlisted: true, ..plugin };
+    assert_eq!(run(&plugin, FenceTask::Reboot, "b", LONG).await, Ok("reset is confirmed".into()));
+    assert!(run(&plugin, FenceTask::Reboot, "c", LONG).await.is_err());
+    let list = "-t baytech -E -l secret\n";
+    assert_eq!(content(&site, "told"), format!("{list}-t baytech -E -T reset b secret\n{list}"));
 }

@@ -2,6 +2,7 @@
 //! Pacemaker and means the same here is taken, what is not is refused with its place; nothing is dropped without a word.
 
 mod alert;
+mod device_location;
 mod resources;
 mod scope;
 mod shared;
@@ -67,7 +68,7 @@ pub(crate) fn parse(text: &str, environment: &dyn Environment, file: &mut File, 
         if tokens[0].text.eq_ignore_ascii_case("primitive") { crm.primitive(&tokens) } else { later.push(tokens) }
     }
     for tokens in &later {
-        crm.constraint(tokens);
+        crm.constraint(&model, tokens);
     }
     for node in &model.nodes {
         crm.is_node(&node.name, &node.name.text);
@@ -81,11 +82,11 @@ impl Crm<'_> {
     }
 
     /// Handles the parts of a definition that concern fence devices.
-    fn constraint(&mut self, definition: &[Name]) {
+    fn constraint(&mut self, model: &Model, definition: &[Name]) {
         let (name, rest) = (&definition[0], &definition[1..]);
         let names_device = rest.get(1).is_some_and(|named| self.devices.contains_key(&named.text));
         match name.text.to_ascii_lowercase().as_str() {
-            "location" if names_device => self.location(name, rest),
+            "location" if names_device => self.location(model, name, rest),
             "clone" if names_device => self.clone_of(name, rest),
             "alert" => self.alert(name, rest),
             "fencing_topology" => self.topology(name, rest),
@@ -128,15 +129,28 @@ impl Crm<'_> {
         let start = if is_quoted { class.at.start } else { class.at.end - kind.len() };
         let word = Word { text: kind, span: start..class.at.end };
         let Some(program) = fence_program(self.environment, &word, self.report) else { return };
-        let Some((device, targets)) = fence_device(&word, id.text.clone(), program, list, self.report) else { return };
+        let Some(mut written) = fence_device(&word, id.text.clone(), program, list, self.report) else { return };
+        written.add_unlisted(&self.file.resource_nodes());
         let position = self.file.stonith.len();
         self.devices.insert(id.text.clone(), position);
         self.refused.remove(&id.text);
+        self.disable_if_stopped(&mut written.device, rest);
         if decided {
             self.decided.insert(position);
         }
         let (file, kind) = (FileKind::Crm, name.at.start..class.at.end);
-        self.file.stonith.push(WrittenDevice { device, file, host: None, kind, targets });
+        self.file.stonith.push(WrittenDevice { file, kind, ..written });
+    }
+
+    /// Bars every node from a device if `words` contain `target-role=Stopped`. The device stays configured, so that the cluster
+    /// does not fall back to a failover without fencing.
+    fn disable_if_stopped(&mut self, device: &mut FenceDevice, words: &[Name]) {
+        let mut meta = words.iter().skip_while(|word| !word.text.eq_ignore_ascii_case("meta"));
+        if let Some(word) = meta.find(|word| word.text.eq_ignore_ascii_case("target-role=Stopped")) {
+            device.barred.extend(self.file.cluster.nodes.iter().cloned());
+            let title = format!("the fence device `{}` is disabled, and no node will use it", device.name);
+            self.report.push(warning("disabled-stonith", word.at.clone(), title).help("remove this to enable it"));
+        }
     }
 
     /// The parameters of a device, and whether `action` is among them; none: something else was refused.
@@ -161,6 +175,7 @@ impl Crm<'_> {
             match (section.as_str(), pair) {
                 (_, Some((key, _))) if key.eq_ignore_ascii_case("$id") => {}
                 ("params", Some((key, value))) => list.push((key.to_owned(), value.to_owned(), token.at.clone())),
+                ("meta", Some((_, ""))) => {}
                 ("meta", Some(_)) => {
                     if let Some((title, help)) = self.device_meta(token) {
                         self.refuse("unsupported-crm", token, title, help);
@@ -228,43 +243,17 @@ impl Crm<'_> {
         known
     }
 
-    /// `location ID DEVICE -inf: NODE`: that machine cannot use it.
-    fn location(&mut self, at: &Name, rest: &[Name]) {
-        let short = match rest {
-            [_, device, score, node] => Some((device, score, node)),
-            [_, device, rule, score, name, how, node]
-                if [&*rule.text, &name.text, &how.text] == ["rule", "#uname", "eq"] =>
-            {
-                Some((device, score, node))
-            }
-            _ => None,
-        };
-        let Some((device, score, node)) = short else {
-            let help = "write: location ID DEVICE -inf: NODE, for a machine that cannot use the device";
-            return self.refuse("unsupported-crm", at, "of `location` only the short form is taken".to_owned(), help);
-        };
-        let Some(position) = self.device(device) else { return };
-        if !self.is_node(node, &node.text) {
-            return;
-        }
-        match score.text.trim_end_matches(':').to_lowercase().as_str() {
-            "-inf" | "-infinity" => {
-                self.file.stonith[position].device.barred.insert(NodeName::new(&node.text));
-            }
-            number if number == "inf" || number == "infinity" || number.parse::<i64>().is_ok() => {
-                let title = format!("`location`: whoever needs `{}` uses it, wherever it would be", device.text);
-                self.report.push(note("replaced", score.at.clone(), title));
-            }
-            _ => self.refuse("bad-crm", score, format!("`{}` is no score", score.text), "write -inf: and the machine"),
-        }
-    }
-
     /// A device that runs everywhere: so does each.
     fn clone_of(&mut self, at: &Name, rest: &[Name]) {
         let title = format!("`clone`: every machine can use `{}` already", rest[1].text);
         self.report.push(note("replaced", at.at.clone(), title));
         for token in rest[2..].iter().filter(|token| !matches!(&*token.text, "meta" | "params")) {
-            if let Some((title, help)) = self.device_meta(token) {
+            // The digest of a file in use must not change, so only the primitive can disable its device.
+            let is_stopped = token.text.eq_ignore_ascii_case("target-role=Stopped");
+            let misplaced = || {
+                ("`target-role=` is not supported on the clone of a fence device".into(), "write it on the primitive")
+            };
+            if let Some((title, help)) = is_stopped.then(misplaced).or_else(|| self.device_meta(token)) {
                 self.report.push(refusal(token.at.clone(), title).help(help));
             }
         }
@@ -309,7 +298,9 @@ impl Crm<'_> {
                 );
             }
             if let Some(name) = token.text.strip_suffix(':') {
-                if !self.is_node(token, name) {
+                // Levels may remain for a machine that has left the cluster, if the devices still list it.
+                let is_listed = self.file.stonith.iter().any(|it| it.device.targets.contains_key(&NodeName::new(name)));
+                if !is_listed && !self.is_node(token, name) {
                     return;
                 }
                 target = Some(NodeName::new(name));

@@ -1,6 +1,7 @@
 //! ha.cf: one directive per line.
 
 mod alert;
+mod fence_type;
 mod media;
 mod names;
 mod old;
@@ -24,10 +25,11 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
+pub(crate) use fence_type::fence_program;
 use hearth_types::{AutoFailback, NEWEST_WIRE_VERSION, NodeName, OpTimeouts};
 pub(crate) use media::no_address;
 use names::{DIRECTIVES, FREE, REPEATED, SINGLE};
-pub(crate) use stonith::{Param, WrittenDevice, fence_device, fence_program, open_quotes};
+pub(crate) use stonith::{Param, WrittenDevice, fence_device, open_quotes};
 use values::size;
 
 /// What the file says before the checks across lines.

@@ -1,12 +1,13 @@
 //! `stonith_host HOST TYPE NAME=VALUE...`, `stonith TYPE FILE` and `stonith disk DEVICE`: fence devices.
 
+use super::fence_type::{controls_one_machine, fence_program};
 use super::{Reader, no_address};
 use crate::letters::{invisible, unreadable};
 use crate::lex::{Word, whole};
 use crate::report::{Report, error, nearest, note, warning};
 use crate::secret::{is_identifier, is_open};
 use crate::span;
-use crate::{Complaint, Environment, FenceDevice, FenceKind, FenceSettings, FileKind, quotes};
+use crate::{Complaint, FenceDevice, FenceKind, FenceSettings, FileKind, quotes};
 use alloc::borrow::ToOwned;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -27,6 +28,20 @@ pub(crate) struct WrittenDevice {
     pub(crate) kind: Range<usize>,
     /// Where what names its machines stands.
     pub(crate) targets: Range<usize>,
+    /// The device is also used for the nodes that no host list names, if it confirms that it controls them.
+    pub(crate) is_asked: bool,
+}
+
+impl WrittenDevice {
+    /// Makes each of these nodes a target of a device that is asked about its nodes.
+    pub(crate) fn add_unlisted(&mut self, nodes: &[NodeName]) {
+        for node in nodes.iter().filter(|_| self.is_asked) {
+            if !self.device.targets.contains_key(node) {
+                self.device.targets.insert(node.clone(), String::new());
+                self.device.settings.unlisted.insert(node.clone());
+            }
+        }
+    }
 }
 
 /// Parameters that name the machines of a device, and whether the program is told them too.
@@ -152,7 +167,14 @@ impl Reader<'_> {
         };
         let (kind, targets) = (kind.span.clone(), path.span.clone());
         self.file.disk = Some(targets.clone());
-        self.file.stonith.push(WrittenDevice { device, file: FileKind::HaCf, host: None, kind, targets });
+        self.file.stonith.push(WrittenDevice {
+            device,
+            file: FileKind::HaCf,
+            host: None,
+            kind,
+            targets,
+            is_asked: false,
+        });
     }
 
     fn device(
@@ -164,10 +186,9 @@ impl Reader<'_> {
     ) {
         let same = self.file.stonith.iter().filter(|written| of_type(&written.device) == kind.text).count();
         let name = if same > 0 { format!("{}#{}", kind.text, same + 1) } else { kind.text.to_owned() };
-        if let Some((mut device, targets)) = fence_device(kind, name, program, list, self.report) {
-            device.user = user;
-            let (file, kind) = (FileKind::HaCf, kind.span.clone());
-            self.file.stonith.push(WrittenDevice { device, file, host, kind, targets });
+        if let Some(mut written) = fence_device(kind, name, program, list, self.report) {
+            (written.device.user, written.host) = (user, host);
+            self.file.stonith.push(written);
         }
     }
 }
@@ -181,14 +202,14 @@ pub(crate) fn open_quotes(key: &str, span: Range<usize>) -> Complaint {
     wrong.help("write plain quotes around the whole value, or none")
 }
 
-/// A device of that type, which every machine can use, and where what names its machines stands.
+/// Returns a device of ha.cf that every node can use, or `None` after reporting an error.
 pub(crate) fn fence_device(
     kind: &Word<'_>,
     name: String,
     (program, way): (String, FenceKind),
     list: Vec<Param>,
     report: &mut Report,
-) -> Option<(FenceDevice, Range<usize>)> {
+) -> Option<WrittenDevice> {
     let mut device = FenceDevice {
         name,
         program,
@@ -201,7 +222,7 @@ pub(crate) fn fence_device(
         params: Vec::new(),
     };
     let mut targets = kind.span.clone();
-    let mut seen = BTreeSet::new();
+    let (mut seen, mut host_check) = (BTreeSet::new(), None);
     for (key, value, span) in list {
         let key = written_as(&key, way);
         let twice = || (format!("`{key}` stands twice"), "remove one of the two".to_owned());
@@ -223,6 +244,9 @@ pub(crate) fn fence_device(
                 }
             },
             _ => {
+                if key == "pcmk_host_check" {
+                    host_check = Some(value.to_ascii_lowercase());
+                }
                 let names = TARGETS.iter().find(|(name, _)| *name == key);
                 if names.is_some() {
                     targets = span.clone();
@@ -237,13 +261,33 @@ pub(crate) fn fence_device(
             }
         }
     }
-    if device.targets.is_empty() {
-        let title = format!("which machines `{}` turns off is not said", kind.text);
-        let help = "write behind it: pcmk_host_list=NODE,NODE, or pcmk_host_map=NODE:PORT;NODE:PORT";
-        report.push(error("no-target", kind.span.clone(), title).help(help));
-        return None;
+    // This plugin would otherwise compare its timeouts with Pacemaker's CIB, and fail without one.
+    if kind.text == "external/sbd" && !seen.contains("timeout_bypass") {
+        device.params.push(("timeout_bypass".into(), "yes".into()));
     }
-    Some((device, targets))
+    let is_asked = is_asked(kind, &device, host_check.as_deref(), report)?;
+    Some(WrittenDevice { device, file: FileKind::HaCf, host: None, kind: kind.span.clone(), targets, is_asked })
+}
+
+/// Returns true if a device is asked which nodes it controls, or `None` after reporting that its nodes cannot be known.
+fn is_asked(kind: &Word<'_>, device: &FenceDevice, host_check: Option<&str>, report: &mut Report) -> Option<bool> {
+    let is_wanted = host_check.map_or(device.targets.is_empty(), |check| check != "static-list");
+    let has_port = device.params.iter().any(|(name, _)| matches!(name.as_str(), "port" | "plug" | "nodename"));
+    let is_fixed = has_port || controls_one_machine(kind.text) || device.settings.argument.as_deref() == Some("none");
+    let (span, name) = (kind.span.clone(), kind.text);
+    if is_wanted && !is_fixed {
+        let title = format!("`{name}` will be asked which nodes it controls, and must know them by their node names");
+        report.push(note("asked-stonith", span, title).help("`hearth fence test NODE` shows whether it does"));
+    } else if device.targets.is_empty() {
+        let title = format!("which machines `{name}` turns off is not said");
+        let help = "write behind it: pcmk_host_list=NODE,NODE, or pcmk_host_map=NODE:PORT;NODE:PORT";
+        report.push(error("no-target", span, title).help(help));
+        return None;
+    } else if is_wanted {
+        let title = format!("`pcmk_host_check` has no effect: this `{name}` always controls the same machine");
+        report.push(note("no-effect", span, title));
+    }
+    Some(is_wanted && !is_fixed)
 }
 
 /// The name of a parameter as programs know it. Agents have small letters, plugins may have others.
@@ -312,6 +356,7 @@ fn settle(
     }
     let key = |action: &str| action.to_owned();
     let (what, help) = match (name, name.rsplit_once('_')) {
+        ("host_check", _) => return Some(()),
         ("host_argument", _) if !value.is_empty() => {
             settings.argument = Some(value.to_owned());
             return Some(());
@@ -338,37 +383,6 @@ fn settle(
     };
     report.push(error("bad-stonith", span, format!("`pcmk_{name}` {what}")).help(help));
     None
-}
-
-/// The program of a fence device of that type, and how it is spoken to.
-pub(crate) fn fence_program(
-    environment: &dyn Environment,
-    kind: &Word<'_>,
-    report: &mut Report,
-) -> Option<(String, FenceKind)> {
-    let base = kind.text.rsplit('/').next().unwrap_or("");
-    let plugin = kind.text.starts_with("external/") || kind.text.contains("/external/");
-    let way = match plugin {
-        true if !base.is_empty() => FenceKind::Plugin,
-        false if base.starts_with("fence_") => FenceKind::Agent,
-        _ => {
-            let title = format!("`{}` is no type of fence device that hearth can use", kind.text);
-            let help = "types are fence_NAME (package fence-agents), external/NAME (package cluster-glue) and disk";
-            report.push(error("bad-stonith-type", kind.span.clone(), title).help(help));
-            return None;
-        }
-    };
-    let found = environment.fence_program(kind.text);
-    if found.is_none() {
-        let package = if way == FenceKind::Agent { "fence-agents" } else { "cluster-glue" };
-        let title = format!("there is no program for the fence device `{}`", kind.text);
-        let wrong = error("no-stonith-program", kind.span.clone(), title);
-        report.push(wrong.help(match kind.text.starts_with('/') {
-            true => "a program of your own must be there on each node that uses it, and executable".into(),
-            false => format!("install it (package {package}), or write its full path"),
-        }));
-    }
-    found.map(|program| (program, way))
 }
 
 /// The type in a name that may have a number behind it.
@@ -443,7 +457,7 @@ mod tests {
             ("off_timeout", "soon"),
             ("off_action", "diag"),
             ("off_retries", "0"),
-            ("host_check", "status"),
+            ("host_check", "sometimes"),
             ("x", "1"),
         ] {
             assert!(settled(wrong.0, wrong.1).is_none(), "{wrong:?}");

@@ -196,6 +196,9 @@ pub struct FenceSettings {
     pub timeouts: ActionTimeouts,
     /// How often an action that fails is tried within its time (`pcmk_reboot_retries`); one that is not named: once.
     pub tries: BTreeMap<String, u32>,
+    /// The targets that no host list names. The device must confirm that it controls one before it fences it.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub unlisted: BTreeSet<NodeName>,
 }
 
 impl FenceSettings {
@@ -223,7 +226,7 @@ fn timeout_of(timeouts: &ActionTimeouts, task: FenceTask) -> Option<Duration> {
 pub enum FenceKind {
     /// `fence_*` of fence-agents: options on standard input, a line each.
     Agent,
-    /// `external/*` of cluster-glue: options in the environment, action and host as arguments.
+    /// A plugin of cluster-glue: options in the environment, action and host as arguments.
     Plugin,
     /// A poison pill on a shared disk, whose path stands for the program: the machine itself must read it, or be reset by
     /// its watchdog.

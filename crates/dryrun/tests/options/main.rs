@@ -5,6 +5,7 @@ mod host;
 
 mod cib;
 mod examples;
+mod placement_examples;
 
 use hearth_config::{Complaint, Config, Fencing, Level};
 use hearth_dryrun::{Event, State, Trace, dry_run};
@@ -74,7 +75,7 @@ fn check_translation(crm: &str, expected: &Outcome) -> Option<String> {
 fn every_obeyed_option_changes_what_the_cluster_does() {
     let mut faults = Vec::new();
     for row in option_rows().filter(|row| matches!(row.support, Support::Obeyed { .. })) {
-        let Some((value, template)) = examples::of(row) else {
+        let Some((value, template)) = placement_examples::of(row).or_else(|| examples::of(row)) else {
             faults.push(format!("{:?} {:?} {:?} has no example", row.context, row.names, row.values));
             continue;
         };

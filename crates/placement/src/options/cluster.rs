@@ -179,15 +179,19 @@ pub(super) static CONSTRAINTS: &[OptionRow] = &[
     ),
 ];
 
-const HOST_LIST: &str = "name the nodes with pcmk_host_list or pcmk_host_map";
 const NOT_PLACED: &str = "a fence device is not started or placed; every node can use it";
 
 pub(super) static FENCING: &[OptionRow] = &[
     obeyed(Fence, &["pcmk_host_list"], Any, "the nodes that the device can fence"),
     obeyed(Fence, &["pcmk_host_map"], Any, "the same, each with its port"),
     obeyed(Fence, &["pcmk_host_argument"], Any, "the agent's parameter that receives the port"),
-    harmless(Fence, &["pcmk_host_check"], Words(&["static-list"]), "Hearth always uses the configured list of nodes"),
-    refused(Fence, &["pcmk_host_check"], Words(&["dynamic-list", "status", "none"]), HOST_LIST),
+    harmless(Fence, &["pcmk_host_check"], Words(&["static-list"]), "this is the default for a device with a host list"),
+    obeyed(
+        Fence,
+        &["pcmk_host_check"],
+        Words(&["dynamic-list", "status", "none"]),
+        "also every other node that the device confirms",
+    ),
     harmless(Fence, &["pcmk_delay_base", "pcmk_delay_max"], Any, TAKE_TURNS),
     harmless(Fence, &["pcmk_action_limit"], Any, NO_THROTTLE),
     obeyed(Fence, &["pcmk_reboot_action"], Any, "`off` leaves a fenced node off; `reboot` is the default"),
@@ -195,7 +199,7 @@ pub(super) static FENCING: &[OptionRow] = &[
     refused(Fence, &["pcmk_off_action"], Any, "remove it: another action does not prove that the node is off"),
     obeyed(
         Fence,
-        &["pcmk_on_action", "pcmk_monitor_action", "pcmk_status_action"],
+        &["pcmk_on_action", "pcmk_monitor_action", "pcmk_status_action", "pcmk_list_action"],
         Any,
         "the agent's name for that action",
     ),
@@ -207,20 +211,23 @@ pub(super) static FENCING: &[OptionRow] = &[
     ),
     obeyed(
         Fence,
-        &["pcmk_off_retries", "pcmk_reboot_retries", "pcmk_on_retries", "pcmk_monitor_retries", "pcmk_status_retries"],
+        &[
+            "pcmk_off_retries",
+            "pcmk_reboot_retries",
+            "pcmk_on_retries",
+            "pcmk_monitor_retries",
+            "pcmk_status_retries",
+            "pcmk_list_retries",
+        ],
         Any,
         "how often that action is tried",
     ),
-    harmless(
-        Fence,
-        &["pcmk_list_action", "pcmk_list_timeout", "pcmk_list_retries"],
-        Any,
-        "Hearth always uses the configured list of nodes",
-    ),
+    harmless(Fence, &["pcmk_list_timeout"], Any, "`list` counts towards the timeout of the action that follows it"),
     refused(Fence, &["pcmk_arg_map"], Any, "write pcmk_host_argument instead"),
     refused(Fence, &["pcmk_poweroff_action"], Any, "write pcmk_reboot_action=off instead"),
     harmless(FenceMeta, &["target-role"], Words(&["Started"]), NOT_PLACED),
-    refused(FenceMeta, &["target-role"], Any, "to disable a fence device, remove it"),
+    obeyed(FenceMeta, &["target-role"], Words(&["Stopped"]), "no node uses the device"),
+    refused(FenceMeta, &["target-role"], Any, "write Started or Stopped"),
     harmless(FenceMeta, &["provides"], Any, "with fence_scsi and fence_mpath, each node unfences itself when it joins"),
     harmless(FenceMeta, &["priority"], Any, "devices are tried in the order of `fencing_topology`, or of the file"),
     harmless(

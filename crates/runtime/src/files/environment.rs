@@ -124,6 +124,11 @@ impl Environment for System {
     }
 
     fn fence_program(&self, kind: &str) -> Option<String> {
+        if !kind.contains('/') && !kind.starts_with("fence_") {
+            let library = |directory| format!("{directory}/stonith/plugins/stonith2/{kind}.so");
+            let mut libraries = ["/usr/lib", "/usr/lib64", "/usr/local/lib"].map(library).into_iter();
+            return libraries.find(|path| Path::new(path).is_file());
+        }
         let folders: &[&str] = match kind.strip_prefix("external/") {
             Some(_) => &["/usr/lib/stonith/plugins/", "/usr/local/lib/stonith/plugins/"],
             None => &["/usr/sbin/", "/usr/local/sbin/", "/sbin/"],

@@ -1,0 +1,64 @@
+//! Location constraints on fence devices. A device is not placed, so only a ban matters: the node cannot use the device.
+
+use super::Crm;
+use crate::report::{note, warning};
+use alloc::borrow::ToOwned;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use hearth_placement::{Constraint, Model, Name};
+use hearth_types::NodeName;
+
+impl Crm<'_> {
+    /// Handles `location ID DEVICE ...`. `rest` are the words after the keyword `at`.
+    pub(super) fn location(&mut self, model: &Model, at: &Name, rest: &[Name]) {
+        let (device, score, node) = match rest {
+            [_, device, score, node] => (device, score, node),
+            [_, device, rule, score, name, how, node]
+                if [&*rule.text, &name.text, &how.text] == ["rule", "#uname", "eq"] =>
+            {
+                (device, score, node)
+            }
+            _ => return self.location_with_rules(model, at, &rest[0], &rest[1]),
+        };
+        let Some(position) = self.device(device) else { return };
+        if !self.is_node(node, &node.text) {
+            return;
+        }
+        match score.text.trim_end_matches(':').to_lowercase().as_str() {
+            "-inf" | "-infinity" => {
+                self.file.stonith[position].device.barred.insert(NodeName::new(&node.text));
+            }
+            number if matches!(number, "inf" | "infinity" | "+inf" | "+infinity") || number.parse::<i64>().is_ok() => {
+                self.note_preference(device, score)
+            }
+            _ => self.refuse("bad-crm", score, format!("`{}` is no score", score.text), "write -inf: and the machine"),
+        }
+    }
+
+    fn note_preference(&mut self, device: &Name, at: &Name) {
+        let title = format!("`location`: whoever needs `{}` uses it, wherever it would be", device.text);
+        self.report.push(note("replaced", at.at.clone(), title));
+    }
+
+    fn location_with_rules(&mut self, model: &Model, at: &Name, id: &Name, device: &Name) {
+        let Some(position) = self.device(device) else { return };
+        let found = model.constraints.iter().find(|constraint| constraint.id().at == id.at);
+        let Some(Constraint::Location(location)) = found else {
+            let help = "write: location ID DEVICE -inf: NODE, for a node that cannot use the device";
+            return self.refuse("bad-crm", at, "this location of a fence device is invalid".to_owned(), help);
+        };
+        let nodes = &self.file.cluster.nodes;
+        let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+        let (banned, has_more) = model.fixed_bans(location, names);
+        if has_more {
+            let title =
+                format!("a rule on run-time attributes or dates does not keep a node from using `{}`", device.text);
+            let help = "to exclude a node, write: location ID DEVICE -inf: NODE";
+            self.report.push(warning("no-effect", id.at.clone(), title).help(help));
+        } else if banned.is_empty() {
+            return self.note_preference(device, id);
+        }
+        self.file.stonith[position].device.barred.extend(banned.into_iter().map(|node| nodes[node].clone()));
+    }
+}
