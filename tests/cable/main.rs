@@ -16,6 +16,7 @@ mod board;
 mod cables;
 mod claim;
 mod clock;
+mod conform;
 mod crowd;
 mod daemon;
 mod disk;

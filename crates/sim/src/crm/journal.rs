@@ -9,8 +9,11 @@ use std::fmt;
 /// One role of one primitive on one node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Instance {
+    /// The primitive's id.
     pub name: String,
+    /// The role.
     pub role: Role,
+    /// The index of the node.
     pub node: usize,
 }
 
@@ -31,8 +34,11 @@ impl fmt::Display for Instance {
 /// An agent action. For [`Role::Promoted`], a start is a promotion and a stop is a demotion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
+    /// `start` or `promote`.
     Start,
+    /// `stop` or `demote`.
     Stop,
+    /// `reload-agent`.
     Reload,
 }
 
@@ -54,14 +60,18 @@ impl Action {
 pub enum Ending {
     /// It succeeded, and the service has these parameters.
     Succeeded(Params),
+    /// The agent reported an error.
     Failed,
+    /// The daemon killed the agent.
     Cancelled,
 }
 
 /// Something that happened.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Fact {
+    /// An action began.
     Began(Instance, Action),
+    /// An action ended.
     Ended(Instance, Action, Ending),
     /// A recurring monitor ran.
     Monitored(Instance),
@@ -69,8 +79,11 @@ pub enum Fact {
     FoundStopped(Instance),
     /// The service died.
     Crashed(Instance),
+    /// The daemon of this node was started.
     DaemonStarted(usize),
+    /// The daemon of this node was killed.
     DaemonKilled(usize),
+    /// This node lost power.
     PowerLost(usize),
     /// A daemon told a fence device to turn this node off.
     Fenced(usize),
@@ -79,7 +92,9 @@ pub enum Fact {
 /// A fact and its time.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entry {
+    /// When it happened.
     pub at: Timestamp,
+    /// What happened.
     pub fact: Fact,
 }
 

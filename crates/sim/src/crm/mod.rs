@@ -2,7 +2,7 @@
 //!
 //! A seed draws a [`Plan`]: a [`Design`], which the daemons receive as crm text, and a list of [`Event`]s. Simulated OCF
 //! agents write what they do to a journal. The judge compares that journal with the design. It never uses the daemon's
-//! parser, planner or resource graph.
+//! parser, planner or resource graph, so it can judge the log of real agents too.
 
 mod design;
 mod draw;
@@ -19,8 +19,9 @@ pub use design::{Cloning, Constraint, Design, Meta, OrderKind, Primitive, Role, 
 pub use draw::draw;
 pub use event::{Edit, Episode, Event, Flag, Outage};
 pub use gaps::{KNOWN_GAPS, KnownGap};
-pub(crate) use journal::{Entry, Fact};
-pub use judge::{Kind, Violation};
+pub use journal::{Action, Ending, Entry, Fact, Instance};
+pub use judge::{Judge, Kind, Violation};
 pub use parse::CrmFile;
 pub use play::{Outcome, Plan, play};
 pub use report::{report, shrink};
+pub use service::Params;

@@ -18,8 +18,10 @@ const UNIMPLEMENTED: i32 = 3;
 /// The parameters of a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Params {
-    pub(super) port: u32,
-    pub(super) level: u32,
+    /// A parameter that no agent can reload.
+    pub port: u32,
+    /// A parameter that some agents can reload.
+    pub level: u32,
 }
 
 impl Params {

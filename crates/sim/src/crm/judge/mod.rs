@@ -127,7 +127,7 @@ impl State {
 }
 
 /// Follows a run.
-pub(super) struct Judge {
+pub struct Judge {
     design: Design,
     /// The edges of `design`.
     edges: Vec<Edge>,
@@ -152,6 +152,7 @@ pub(super) struct Judge {
 }
 
 impl Judge {
+    /// Returns a judge for a cluster in which nothing is running.
     pub fn new(design: Design) -> Judge {
         Judge {
             edges: design.edges(),
@@ -353,7 +354,8 @@ impl Judge {
         self.states.get(&Instance { name: name.to_owned(), role, node }).is_some_and(|state| state.phase == Phase::Up)
     }
 
-    fn nodes_running(&self, name: &str, role: Role) -> Vec<usize> {
+    /// Returns the nodes on which the primitive is running in the role.
+    pub fn nodes_running(&self, name: &str, role: Role) -> Vec<usize> {
         (0..self.design.nodes).filter(|node| self.is_up(name, role, *node)).collect()
     }
 

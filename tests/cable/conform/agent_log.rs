@@ -1,0 +1,98 @@
+//! The test agent, and the log that it shares with the fence device and the test.
+//!
+//! All nodes append to one file, so the order of its lines is the order of events. A line is `UPTIME NODE FACT...`.
+
+use hearth_sim::crm::{Action, Ending, Entry, Fact, Instance, Params, Role};
+use hearth_types::Timestamp;
+
+pub const NODES: [&str; 3] = ["a", "b", "c"];
+
+/// An OCF agent whose service is a file with its monitor's exit code and its parameters. Installed as `Reloading`, it can
+/// reload the parameter `level`. Every instance of a promotable clone has the same promotion score.
+pub const AGENT: &str = r#"#!/bin/sh
+name=$OCF_RESOURCE_INSTANCE state=/run/$OCF_RESOURCE_INSTANCE.state
+log() { read -r now _ </proc/uptime; echo "$now $OCF_RESKEY_CRM_meta_on_node $*" >>/mnt/actions; }
+score() { [ "$OCF_RESKEY_CRM_meta_promotable" != true ] || crm_master -l reboot "$@"; }
+code=7 port=$OCF_RESKEY_port level=$OCF_RESKEY_level
+[ ! -e "$state" ] || read -r code port level <"$state"
+case $1 in
+meta-data)
+    case $0 in *Reloading) reloadable=1 ;; *) reloadable=0 ;; esac
+    echo "<resource-agent name=\"logged\"><version>1.1</version><parameters><parameter name=\"port\"/>
+    <parameter name=\"level\" reloadable=\"$reloadable\"/></parameters>
+    <actions><action name=\"reload-agent\"/></actions></resource-agent>"
+    exit 0 ;;
+monitor) echo >>"/run/$name.monitors"; exit "$code" ;;
+notify | validate-all) exit 0 ;;
+start | stop | promote | demote | reload-agent) ;;
+*) exit 3 ;;
+esac
+log begin "$1" "$name"
+sleep 0.05
+case $1:$code in
+start:*) [ "$code" != 7 ] || code=0; score -v 10 ;;
+stop:*) code=7; score -D ;;
+demote:7) log end "$1" "$name" "$port" "$level"; exit 7 ;;
+*:7) log fail "$1" "$name"; exit 7 ;;
+promote:*) code=8 ;;
+demote:*) code=0 ;;
+reload-agent:*) level=$OCF_RESKEY_level ;;
+esac
+echo "$code $port $level" >"$state"
+[ "$code" != 7 ] || rm "$state"
+log end "$1" "$name" "$port" "$level"
+"#;
+
+/// A fence agent. It succeeds once the test has taken the victim's power, which the file `/mnt/off-NODE` shows.
+pub const FENCE_AGENT: &str = r#"#!/bin/sh
+while read -r line; do
+    case $line in action=*) action=${line#*=} ;; victim=*) victim=${line#*=} ;; esac
+done
+case $action in monitor | status) exit 0 ;; esac
+read -r now _ </proc/uptime
+echo "$now $victim fenced" >>/mnt/actions
+while [ ! -e "/mnt/off-$victim" ]; do sleep 0.02; done
+"#;
+
+/// Parses a line of the log. Returns `None` for a comment, which begins with `====`.
+pub fn parse(line: &str) -> Option<Entry> {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    let (time, node, fact) = match words[..] {
+        ["====", ..] => return None,
+        [time, node, ref fact @ ..] => (time, node, fact),
+        _ => panic!("incomplete line in the agent's log: {line}"),
+    };
+    let node = NODES.iter().position(|it| *it == node).unwrap_or_else(|| panic!("unknown node in: {line}"));
+    let instance = |name: &str, role| Instance { name: name.to_owned(), role, node };
+    let fact = match *fact {
+        ["crashed", name] => Fact::Crashed(instance(name, Role::Started)),
+        ["power-lost"] => Fact::PowerLost(node),
+        ["daemon-started"] => Fact::DaemonStarted(node),
+        ["fenced"] => Fact::Fenced(node),
+        [phase, action, name, ref params @ ..] => {
+            let (instance, action) = match action {
+                "start" => (instance(name, Role::Started), Action::Start),
+                "stop" => (instance(name, Role::Started), Action::Stop),
+                "promote" => (instance(name, Role::Promoted), Action::Start),
+                "demote" => (instance(name, Role::Promoted), Action::Stop),
+                _ => (instance(name, Role::Started), Action::Reload),
+            };
+            match (phase, params) {
+                ("begin", []) => Fact::Began(instance, action),
+                ("end", [port, level]) => {
+                    let params = Params { port: port.parse().unwrap(), level: level.parse().unwrap() };
+                    Fact::Ended(instance, action, Ending::Succeeded(params))
+                }
+                ("fail", []) => Fact::Ended(instance, action, Ending::Failed),
+                _ => panic!("unknown phase in the agent's log: {line}"),
+            }
+        }
+        _ => panic!("unknown fact in the agent's log: {line}"),
+    };
+    Some(Entry { at: timestamp(time), fact })
+}
+
+/// Converts the first field of /proc/uptime.
+pub fn timestamp(seconds: &str) -> Timestamp {
+    Timestamp((seconds.parse::<f64>().expect("a time in seconds") * 1e9) as u64)
+}

@@ -1,0 +1,269 @@
+//! Plays a plan on real daemons.
+
+use super::agent_log::{AGENT, FENCE_AGENT, NODES, parse, timestamp};
+use super::draw::{Plan, Step};
+use super::rules::{placement_error, violations};
+use crate::bench::{disks, programs};
+use crate::places::Place;
+use hearth_control::Status;
+use hearth_lab::{Cluster, Files, now, wait_until};
+use hearth_sim::crm::{Design, Edit, Event, Flag, Judge};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The deadtime outlasts the stalls of a busy machine. `initdead` never expires, so the first placement sees every node.
+const TIMING: &str = "keepalive 200ms\nwarntime 1500ms\ndeadtime 3s\ninitdead 120s\n";
+/// The longest time from an event until the cluster is at rest.
+const DEADLINE: Duration = Duration::from_secs(45);
+const POLL: Duration = Duration::from_millis(100);
+/// The cluster is at rest when neither the log nor the cluster state has changed for this many nanoseconds.
+const QUIET: u64 = 600_000_000;
+
+/// Plays the plan. The error describes the violations, the configuration, the events and the log.
+pub fn play(plan: &Plan) -> Result<(), String> {
+    let _place = Place::take();
+    let mut player = Player::new(&plan.design);
+    let mut simulated = Some(player.simulate());
+    for step in &plan.steps {
+        player.perform(step);
+        let mut errors = player.wait_for_rest();
+        errors.extend(simulated.take().and_then(|it| placement_error(&it, &player.judge, &player.design)));
+        errors.extend(violations(player.judge.end_episode()));
+        if !errors.is_empty() {
+            return Err(player.report(plan, &errors));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the crm text, with frequent monitors and with timeouts that suit a busy machine.
+fn crm_text(design: &Design) -> String {
+    let text = design.text().replace("interval=1s", "interval=400ms").replace("interval=900ms", "interval=300ms");
+    text.replace("timeout=2s", "timeout=60s")
+}
+
+fn uptime() -> String {
+    std::fs::read_to_string("/proc/uptime").unwrap().split(' ').next().unwrap().to_owned()
+}
+
+struct Player {
+    cluster: Cluster,
+    /// The configuration, including what commands have overridden.
+    design: Design,
+    judge: Judge,
+    /// The number of log lines that the judge has read.
+    judged: usize,
+    /// The nodes whose daemon should be running.
+    online: BTreeSet<&'static str>,
+}
+
+impl Player {
+    fn new(design: &Design) -> Player {
+        let nodes = &NODES[..design.nodes];
+        let device =
+            |node| format!("stonith_host * /mnt/ha.d/resource.d/fence_lab victim={node} pcmk_host_list={node}\n");
+        let files = Files {
+            ha_cf: nodes.iter().map(device).collect::<String>() + TIMING,
+            crm: Some(crm_text(design)),
+            scripts: vec![("fence_lab".into(), FENCE_AGENT.into()), ("agent".into(), AGENT.into())],
+            ..Files::default()
+        };
+        let cluster = Cluster::new(&programs(), &disks(), nodes, &files).unwrap();
+        let judge = Judge::new(design.clone());
+        let player = Player { cluster, design: design.clone(), judge, judged: 0, online: BTreeSet::new() };
+        std::fs::write(player.log_path(), "").unwrap();
+        for node in nodes {
+            std::fs::hard_link(player.log_path(), player.cluster.lab.room(node).join("actions")).unwrap();
+            player.install_agents(node);
+        }
+        player
+    }
+
+    fn nodes(&self) -> &'static [&'static str] {
+        &NODES[..self.design.nodes]
+    }
+
+    fn install_agents(&self, node: &str) {
+        let script = "mkdir /run/over /run/work && \
+            mount -t overlay lab -o lowerdir=/usr/lib,upperdir=/run/over,workdir=/run/work /usr/lib && \
+            install -D /mnt/ha.d/resource.d/agent /usr/lib/ocf/resource.d/sim/Reloading && \
+            install -D /mnt/ha.d/resource.d/agent /usr/lib/ocf/resource.d/sim/Restarting";
+        self.cluster.lab.machine(node).unwrap().run(&["sh", "-c", script]).unwrap();
+    }
+
+    /// Returns the placement that `hearth simulate` predicts.
+    fn simulate(&self) -> Value {
+        let (_, json) = self.cluster.order("a", &["simulate", "--json", "-c", "/mnt/ha.d/resources.crm"]).unwrap();
+        serde_json::from_str::<Value>(&json).unwrap()["placement"].take()
+    }
+
+    fn log_path(&self) -> PathBuf {
+        self.cluster.lab.disk().join("actions")
+    }
+
+    fn append(&self, line: &str) {
+        let mut file = std::fs::File::options().append(true).open(self.log_path()).unwrap();
+        file.write_all(format!("{line}\n").as_bytes()).unwrap();
+    }
+
+    fn log_fact(&self, node: &str, fact: &str) {
+        self.append(&format!("{} {node} {fact}", uptime()));
+    }
+
+    /// Shows the judge the new lines of the log.
+    fn read_log(&mut self) {
+        let log = std::fs::read_to_string(self.log_path()).unwrap();
+        for line in log.split_inclusive('\n').skip(self.judged).filter(|line| line.ends_with('\n')) {
+            self.judged += 1;
+            if let Some(mut entry) = parse(line) {
+                // The clock has steps of 10 ms, but the judge must not take two lines for simultaneous.
+                entry.at.0 += self.judged as u64;
+                self.judge.read(&entry);
+            }
+        }
+    }
+
+    /// Returns the path of a file in the /run directory of a node.
+    fn run_file(&self, node: &str, file: &str) -> PathBuf {
+        format!("/proc/{}/root/run/{file}", self.cluster.lab.machine(node).unwrap().pid()).into()
+    }
+
+    /// Runs `hearth` and logs its output. A command may fail, for example if its resource cannot run anywhere.
+    fn command(&self, node: &str, words: &[&str]) {
+        let output = self.cluster.hearth(node, words).unwrap();
+        for line in String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).lines() {
+            self.append(&format!("==== {node}: {line}"));
+        }
+    }
+
+    fn announce(&mut self, event: &Event) {
+        self.judge.announce(timestamp(&uptime()), event);
+    }
+
+    fn edit(&mut self, edit: Edit) {
+        self.design.apply(&edit);
+        self.announce(&Event::Edit(vec![edit]));
+        self.judge.reconfigure(self.design.clone());
+    }
+
+    fn perform(&mut self, step: &Step) {
+        self.append(&format!("==== {step:?}"));
+        match step {
+            Step::StartAll => self.start_all(),
+            Step::Crash(name, choice) => self.crash(name, *choice),
+            Step::PowerOff(index) => {
+                let node = NODES[*index];
+                self.announce(&Event::PowerOff(*index));
+                self.log_fact(node, "power-lost");
+                self.cluster.lab.power_off(node).unwrap();
+                self.online.remove(node);
+                for other in &self.online {
+                    std::fs::write(self.cluster.lab.room(other).join(format!("off-{node}")), "").unwrap();
+                }
+            }
+            Step::StopDaemon(index) => {
+                self.announce(&Event::Stop(*index));
+                self.command(NODES[*index], &["stop"]);
+                self.online.remove(NODES[*index]);
+            }
+            Step::Standby(index, on) => {
+                self.edit(Edit::Standby(on.then_some(*index)));
+                self.command("a", &["node", if *on { "standby" } else { "online" }, NODES[*index]]);
+            }
+            Step::Disable(name, on) => {
+                self.edit(Edit::Set(name.clone(), Flag::Stopped, *on));
+                self.command("b", &["resource", if *on { "stop" } else { "start" }, name]);
+            }
+            Step::Restart(name) => {
+                self.announce(&Event::Restart(name.clone()));
+                self.command("a", &["resource", "restart", name]);
+            }
+            Step::Load(edit) => {
+                self.edit(edit.clone());
+                std::fs::write(self.cluster.lab.room("b").join("new.crm"), crm_text(&self.design)).unwrap();
+                self.command("b", &["configure", "load", "--yes", "-d", "/mnt/ha.d", "/mnt/new.crm"]);
+            }
+        }
+    }
+
+    fn start_all(&mut self) {
+        self.announce(&Event::Return);
+        for node in self.nodes() {
+            if !self.cluster.lab.is_on(node) {
+                for other in &self.online {
+                    std::fs::remove_file(self.cluster.lab.room(other).join(format!("off-{node}"))).unwrap();
+                }
+                self.cluster.lab.power_on(node).unwrap();
+                self.install_agents(node);
+            }
+            if self.online.insert(node) {
+                self.log_fact(node, "daemon-started");
+                self.cluster.start(node).unwrap();
+            }
+        }
+    }
+
+    /// Kills an instance, if one is running, and waits until a monitor has found that out.
+    fn crash(&mut self, name: &str, choice: usize) {
+        let state = format!("{name}.state");
+        let nodes: Vec<&str> = self.online.iter().copied().filter(|it| self.run_file(it, &state).exists()).collect();
+        let Some(node) = nodes.get(choice % nodes.len().max(1)) else { return };
+        self.announce(&Event::Crash(name.to_owned(), choice));
+        self.log_fact(node, &format!("crashed {name}"));
+        std::fs::remove_file(self.run_file(node, &state)).unwrap();
+        let monitors = || std::fs::metadata(self.run_file(node, &format!("{name}.monitors"))).unwrap().len();
+        let before = monitors();
+        // If no monitor runs, the judge will find the resource down.
+        wait_until(DEADLINE, POLL, || (monitors() > before).then_some(()));
+    }
+
+    /// Returns how many log entries each daemon has applied, or `None` while a node is joining or leaving, or a resource is
+    /// changing.
+    fn progress(&self) -> Option<BTreeMap<&'static str, u64>> {
+        let is_steady = |status: &Status| {
+            status.wire >= Some(6)
+                && status.nodes.iter().all(|it| it.online == self.online.contains(it.name.as_str()) && !it.unclean)
+                && status.groups.iter().all(|it| it.state != "starting" && it.state != "stopping")
+        };
+        let applied = |node: &&'static str| Some((*node, self.cluster.status(node).ok().filter(is_steady)?.applied));
+        self.online.iter().map(applied).collect()
+    }
+
+    /// Waits until the cluster is at rest in a state that the judge accepts. Returns the objections if that does not happen.
+    fn wait_for_rest(&mut self) -> Vec<String> {
+        let (mut last, mut since, mut errors) = ((None, 0), now(), Vec::new());
+        let rests = wait_until(DEADLINE, POLL, || {
+            let progress = self.progress();
+            self.read_log();
+            errors = violations(self.judge.at_rest(timestamp(&uptime()), &[]));
+            let current = (progress, self.judged);
+            if current != last || current.0.is_none() || !errors.is_empty() {
+                (last, since) = (current, now());
+            }
+            (now() - since > QUIET).then_some(())
+        });
+        if rests.is_none() {
+            errors.push(format!("the cluster is not at rest after {DEADLINE:?}; applied entries: {:?}", last.0));
+        }
+        errors
+    }
+
+    fn report(&self, plan: &Plan, errors: &[String]) -> String {
+        let log = std::fs::read_to_string(self.log_path()).unwrap();
+        let mut text = format!(
+            "{}\n--- resources.crm at the start\n{}--- events\n{:?}\n--- the agents' log\n{log}",
+            errors.join("\n"),
+            crm_text(&plan.design),
+            plan.steps
+        );
+        for node in self.nodes() {
+            let status = self.cluster.hearth(node, &["status"]).map(|it| it.stdout).unwrap_or_default();
+            let (status, log) = (String::from_utf8_lossy(&status), self.cluster.log(node, 80));
+            text.push_str(&format!("--- status of {node}\n{status}--- log of {node}\n{log}\n"));
+        }
+        text
+    }
+}
