@@ -14,17 +14,23 @@ pub const KEEPALIVED: Product = Product {
     start,
 };
 
-fn written(priority: u8) -> String {
-    format!(
-        "global_defs {{\n  vrrp_version 3\n  vrrp_rt_priority 50\n}}\nvrrp_instance web {{\n  state BACKUP\n  interface eth0\n  \
-         virtual_router_id 50\n  priority {priority}\n  advert_int 0.01\n  virtual_ipaddress {{\n    10.77.0.50/24 dev eth0\n  \
-         }}\n}}\n"
-    )
+fn start(cluster: &Cluster, name: &str) {
+    start_with(cluster, name, "0.01", &[]);
 }
 
-fn start(cluster: &Cluster, name: &str) {
+/// Starts keepalived with an advert every `interval` seconds. The `extra` addresses move with the first one, but are not listed in
+/// adverts, which have room for only a few.
+pub fn start_with(cluster: &Cluster, name: &str, interval: &str, extra: &[String]) {
+    let priority = if name == "a" { 200 } else { 100 };
+    let extra: String = extra.iter().map(|address| format!("    {address} dev eth0\n")).collect();
+    let excluded = if extra.is_empty() { extra } else { format!("  virtual_ipaddress_excluded {{\n{extra}  }}\n") };
+    let configuration = format!(
+        "global_defs {{\n  vrrp_version 3\n  vrrp_rt_priority 50\n}}\nvrrp_instance web {{\n  state BACKUP\n  interface eth0\n  \
+         virtual_router_id 50\n  priority {priority}\n  advert_int {interval}\n  virtual_ipaddress {{\n    10.77.0.50/24 dev eth0\n  \
+         }}\n{excluded}}}\n"
+    );
     let room = cluster.lab.room(name);
-    std::fs::write(room.join("keepalived.conf"), written(if name == "a" { 200 } else { 100 })).unwrap();
+    std::fs::write(room.join("keepalived.conf"), configuration).unwrap();
     let words = ["/usr/sbin/keepalived", "--dont-fork", "--log-console", "--vrrp", "-f", "/mnt/keepalived.conf"];
     cluster.lab.machine(name).unwrap().detach(&words, &[], &room.join("log/beside.log")).unwrap();
 }
