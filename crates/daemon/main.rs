@@ -73,7 +73,7 @@ fn daemon(options: Options) -> ExitCode {
     if let Err(error) = hearth_runtime::director::begin(&folders, &config.cluster.local) {
         return trouble(&format!("virtual servers cannot be kept: {error}"));
     }
-    let ended = run(config, folders, options.node, env!("CARGO_PKG_VERSION"));
+    let ended = run(config, folders, options.node, env!("CARGO_PKG_VERSION"), options.adopt);
     supervise::end(began, options.supervised, ended).into()
 }
 

@@ -23,6 +23,9 @@ pub(crate) struct Options {
     /// Name of this node in ha.cf [default: nodeinfo in DIR, else `uname -n`]
     #[arg(long, value_name = "NAME")]
     pub(crate) node: Option<String>,
+    /// Keep the resources that are already running here, if this node has never been a member
+    #[arg(long)]
+    pub(crate) adopt: bool,
     /// Stay as parent and restart the daemon when it dies
     #[arg(long)]
     pub(crate) supervise: bool,

@@ -48,6 +48,84 @@ fn an_address_that_another_program_left_is_not_doubled() {
     bench.wait("a", "the cluster recovers", |status| status.health == "ok");
 }
 
+/// Waits until the permanent address of `b` is adopted, and checks that the client lost nothing and that it fails over.
+fn expect_adoption_and_failover(bench: Bench, since: u64) {
+    bench.wait("a", "b has adopted the address", |status| {
+        let group = status.groups.iter().find(|group| group.id.starts_with("10.77.0.50"));
+        group.is_some_and(|group| group.state == "started" && group.node.as_deref() == Some("b"))
+    });
+    until(&bench, "the address has a lifetime", || {
+        !sh(&bench, "b", "ip -o addr show to 10.77.0.50").contains("forever")
+    });
+    bench.order("a", &["maintenance", "off"]);
+    let end = bench.watch(2 * crate::bench::DEADTIME);
+    let felt = bench.client.felt(since, end);
+    assert_eq!(felt.lost, 0, "{felt:?}");
+    assert!(has(&bench, "b", "10.77.0.50") && !has(&bench, "a", "10.77.0.50"));
+    // Only the gate can silence the address of a frozen node in time.
+    bench.cluster.lab.freeze("b").unwrap();
+    bench.served_by("a", now());
+}
+
+/// Returns nodes that fail back automatically, and the time since which `b` has served the address.
+fn with_address_on_b(nodes: &[&str], haresources: &str) -> (Bench, u64) {
+    let mut files = Files { haresources: haresources.into(), ..Files::default() };
+    files.ha_cf.push_str("auto_failback on\n");
+    let bench = Bench::of(nodes, files, UDP);
+    sh(&bench, "b", "ip addr add 10.77.0.50/32 dev eth0");
+    let since = bench.served_by("b", now());
+    (bench, since)
+}
+
+/// R-TAKE-14
+#[test]
+#[ignore = "needs root: ./run test"]
+fn adoption_of_a_permanent_address_loses_no_packet() {
+    let (bench, since) = with_address_on_b(&["a", "b"], ADDRESS_LINE);
+    ["b", "a"].iter().for_each(|node| bench.cluster.start_with(node, &["--adopt"]).unwrap());
+    expect_adoption_and_failover(bench, since);
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn adoption_by_a_late_node_loses_no_packet() {
+    let (bench, since) = with_address_on_b(&["a", "b", "c"], ADDRESS_LINE);
+    ["a", "c"].iter().for_each(|node| bench.cluster.start(node).unwrap());
+    bench.wait("a", "a is waiting for the address", |status| status.groups.iter().any(|group| group.node.is_some()));
+    bench.cluster.start_with("b", &["--adopt"]).unwrap();
+    expect_adoption_and_failover(bench, since);
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn adoption_during_maintenance_loses_no_packet() {
+    let (mut bench, since) = with_address_on_b(&["a", "b"], "a 10.77.0.51/24/eth0\n");
+    start_both(&bench);
+    bench.wait("a", "the newest protocol is in use", |status| status.wire >= Some(6));
+    bench.order("a", &["maintenance", "on"]);
+    bench.files.haresources.push_str(ADDRESS_LINE);
+    for node in ["a", "b"] {
+        bench.cluster.write(node, &bench.files).unwrap();
+        bench.order(node, &["reload"]);
+    }
+    expect_adoption_and_failover(bench, since);
+}
+
+/// Harm: a node's own address is configured by mistake, and the node drops off the network when it moves.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn adoption_leaves_a_heartbeat_address_foreign() {
+    let mut bench = cold(ADDRESS_LINE);
+    let own = bench.cluster.lab.address("b", Net::Service).unwrap();
+    bench.files.haresources = format!("a {own}/24/eth0\n");
+    for node in ["a", "b"] {
+        bench.cluster.write(node, &bench.files).unwrap();
+        bench.cluster.start_with(node, &["--adopt"]).unwrap();
+    }
+    bench.wait("a", "the conflict is named", |status| status.groups.iter().any(|it| it.reason.contains("ip addr del")));
+    assert!(sh(&bench, "b", &format!("ip -o addr show to {own}")).contains("forever"));
+}
+
 /// Harm: a routing daemon goes on announcing the address of a frozen node, or no other node takes it.
 #[test]
 #[ignore = "needs root: ./run test"]

@@ -79,6 +79,7 @@ fn recorded(incarnation: Incarnation, wall_ms: u64) -> Vec<u8> {
         log: Vec::new(),
         volatile: None,
         volatile_lease: None,
+        adopt: false,
         written_ago: None,
         now,
         version: "0.0.1".into(),

@@ -141,6 +141,7 @@ fn one(output: &Output) -> Option<String> {
         Output::PetWatchdog { .. } => "the watchdog is petted".to_owned(),
         Output::CloseWatchdog => "the watchdog is closed".to_owned(),
         Output::ResetSelf { what } => format!("reset this machine, which cannot stop {what}"),
+        Output::AdoptAddresses { resources } => format!("adopt {} addresses", resources.len()),
         Output::Guard { resources } => format!("gate for {} addresses", resources.len()),
         Output::AskWire { resources } if resources.is_empty() => "the wire is asked no more".to_owned(),
         Output::AskWire { resources } => format!("ask the wire for {}", list(resources)),

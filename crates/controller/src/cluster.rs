@@ -1,6 +1,7 @@
 //! What a node knows, in one place: its files, what it has heard of the others, and what is agreed. Every part may read it and
 //! ask it; nothing here decides. Who writes it: `peers` what was heard, `agreement` what is agreed, `admin` the files.
 
+use crate::peers::adoption::Adoptions;
 use crate::peers::connectivity::Connectivity;
 use crate::peers::node_list::Unlisted;
 use crate::peers::rollback::RollbackDetector;
@@ -62,6 +63,8 @@ pub(crate) struct Cluster {
     /// Wall time of the newest failure of each resource on this node, in milliseconds since 1970.
     #[serde(default)]
     pub failed_at: BTreeMap<ResourceId, u64>,
+    #[serde(default, skip_serializing_if = "Adoptions::is_empty")]
+    pub adoptions: Adoptions,
 }
 
 /// An orderly stop under way.

@@ -438,6 +438,12 @@ pub enum Output {
         /// Why.
         reason: String,
     },
+    /// Treat these addresses as running if this node has them permanently, except for heartbeat addresses (R-TAKE-14).
+    /// Precedes their [`Output::Guard`] and their probes. The first [`Output::GateTick`] for one puts it under the lease.
+    AdoptAddresses {
+        /// Address resources.
+        resources: Vec<hearth_types::ResourceSpec>,
+    },
     /// Make this on another thread, then say [`Input::Planned`].
     #[serde(skip_deserializing)]
     Plan {

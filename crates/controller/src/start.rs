@@ -49,6 +49,9 @@ pub struct Start {
     /// How long ago the state was written last, by the wall clock: only what people are told rests on it. None: not known.
     #[serde(default)]
     pub written_ago: Option<Duration>,
+    /// `hearthd --adopt`: keep what is found running, if this node has never been a member.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub adopt: bool,
     /// Now.
     pub now: Timestamp,
     /// Version of the daemon, for status.
@@ -133,6 +136,7 @@ fn known(config: Config, ledger: Ledger, looked: Looked, now: Timestamp) -> Clus
         next_keepalive_at: now,
         boot_wall_ms: None,
         failed_at: BTreeMap::new(),
+        adoptions: Default::default(),
         said_pings: 0,
         shutdown: None,
         counted_before: None,
@@ -147,7 +151,7 @@ fn known(config: Config, ledger: Ledger, looked: Looked, now: Timestamp) -> Clus
 /// # Errors
 /// The state file cannot be read, or belongs to another node; nothing was changed.
 pub(crate) fn begin(start: Start) -> Result<Node, StartError> {
-    let (digest, written_ago) = (hearth_config::digest(&start.config), start.written_ago);
+    let (digest, written_ago, adopt) = (hearth_config::digest(&start.config), start.written_ago, start.adopt);
     let Start { config, fresh_identity, incarnation, seed, state, log, volatile, volatile_lease, now, version, .. } =
         start;
     let params = ledger_params(&config, digest.0, fresh_identity, seed);
@@ -184,13 +188,12 @@ pub(crate) fn begin(start: Start) -> Result<Node, StartError> {
     let mut fx = Effects::begin(Alerts::begin(cluster.ledger.record()));
     lease.recall_stop(&mut cluster, written_ago);
     resources.shadow = cluster.empty_shadow();
-    let is_new = !had_state && lease.inherited.is_empty();
-    resources.first_start = (is_new && cluster.config.graph.is_in_maintenance()).then(Default::default);
     // What was read back is durable.
     cluster.note_revocations(now);
     cluster.note_admissions();
     lease.give_up_unspoken(&mut cluster, &mut resources);
     cluster.tell_of_start(&mut fx, now, had_state, confirmed || (alone && !cluster.starts_alone()));
+    cluster.begin_adoption(&mut fx, now, adopt, !lease.inherited.is_empty());
     if let Some(members) = cluster.ledger.note(OWN_PINGS) {
         cluster.connectivity.recall_members(members);
     }

@@ -215,7 +215,7 @@ impl Executor {
             return;
         }
         for id in ids.iter().chain(&self.gone) {
-            let answers = self.answers(id);
+            let answers = self.answers(id) && !self.resources.get(id).is_some_and(|it| self.is_found_address(it));
             if answers != self.running.contains(id) {
                 let running = Arc::make_mut(&mut self.running);
                 if answers {
@@ -267,7 +267,7 @@ impl Executor {
     fn addresses(&self) -> impl Iterator<Item = &ResourceId> {
         let answers = |(_, it): &(&ResourceId, &Local)| {
             let stays = matches!(it.state, State::Running | State::Gone) && !it.doing(OpAction::Stop);
-            it.is_address() && (stays || it.doing(OpAction::Start))
+            it.is_address() && (stays || it.doing(OpAction::Start)) && !self.is_found_address(it)
         };
         let ours = self.resources.iter().filter(answers).map(|(id, _)| id);
         // What the daemon before us held stays open while we look (R-LEASE-8).
@@ -398,7 +398,8 @@ impl Executor {
     /// Ends leased things at once when the right or the record no longer covers them (R-LEASE-5, R-MEM-6).
     pub(crate) fn judge_rights(&mut self, out: &mut Vec<ExecutorOutput>) {
         let own = self.record.as_ref().and_then(|record| record.nodes.get(&self.local));
-        let lost = own.is_some_and(|node| node.member == MemberState::Lost);
+        // An adopting node that joins late counts as lost until its first admission.
+        let lost = own.is_some_and(|node| node.member == MemberState::Lost) && !self.context.is_first_start;
         let kept = self.rights.keep && !lost;
         let before = core::mem::replace(&mut self.kept, kept);
         if kept && !before {

@@ -61,12 +61,18 @@ impl Executor {
         !self.stop_everything && record.wants(id, &self.local).is_some_and(|assignment| assignment > it.spent)
     }
 
+    /// Returns true for an address that an adopting node has found. It stays outside the gate until it is assigned here.
+    pub(crate) fn is_found_address(&self, it: &Local) -> bool {
+        let is_found = it.is_address() && it.state == State::Running && it.can_rest();
+        self.context.is_first_start && is_found && !self.stop_everything && !self.wanted(&it.spec.id)
+    }
+
     pub(crate) fn intent_of(&self, it: &Local) -> Intent {
         let id = &it.spec.id;
         match (self.wanted(id), self.kept) {
             (wanted, true) if self.is_hands_off(it, wanted) => Intent::Rest,
             (false, true) if self.is_sent_from_here(id) => Intent::Rest,
-            (false, _) if self.awaits_adoption(it) => Intent::Rest,
+            (false, true) if self.awaits_adoption(it) || self.is_found_address(it) => Intent::Rest,
             (false, _) => Intent::Stop,
             (true, true) => Intent::Run,
             (true, false) if it.is_address() || self.policy.stop_all_on_loss => Intent::Stop,

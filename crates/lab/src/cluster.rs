@@ -141,8 +141,17 @@ impl Cluster {
     /// # Errors
     /// When it cannot be started.
     pub fn start(&self, name: &str) -> anyhow::Result<()> {
+        self.start_with(name, &[])
+    }
+
+    /// Starts the daemon with additional options.
+    ///
+    /// # Errors
+    /// When it does not start.
+    pub fn start_with(&self, name: &str, options: &[&str]) -> anyhow::Result<()> {
         let hearthd = self.programs.hearthd.to_str().context("the daemon's path is not text")?;
         let words = [hearthd, "-d", "/mnt/ha.d", "--state", "/mnt/state", "--supervise"];
+        let words = [&words, options].concat();
         self.lab.machine(name)?.detach(&words, &self.variables, &self.lab.room(name).join("log/hearthd.log"))
     }
 

@@ -1,9 +1,11 @@
 //! Start, stop, probe and monitor of an address over netlink, with a kernel lifetime (R-LEASE-11).
 
+mod adoption;
 mod ownership;
 mod precedence;
 mod renewal;
 
+pub use adoption::HeartbeatPath;
 pub use ownership::is_a_daemons;
 
 use super::held::{Held, HeldAddress};
@@ -16,7 +18,7 @@ use super::rules::octets;
 use hearth_types::{AddressSpec, OpAction, OpOutcome, OpRequest, ResourceKind, Timestamp};
 use nix::sys::socket::SockProtocol;
 use nix::time::{ClockId, clock_gettime};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex};
@@ -35,6 +37,8 @@ pub struct AddressAgent {
     absent: Mutex<BTreeSet<IpAddr>>,
     /// Addresses that hearthd has added and not removed yet, for kernels that store no protocol number.
     added: Mutex<BTreeSet<IpAddr>>,
+    /// Addresses that something else added and hearthd has taken over.
+    adopted: Mutex<BTreeMap<IpAddr, adoption::Adopted>>,
     lists: Arc<Mirror>,
     pub(super) handover: Handover,
     /// What was renewed last.
@@ -48,8 +52,8 @@ impl AddressAgent {
         let renewals = Netlink::open(SockProtocol::NetlinkRoute, 0)?;
         let held = Held::changed_by(netlink.port(), renewals.port());
         let lists = Arc::new(Mirror::without(renewals.port())?);
-        let (absent, added, handover, renewed) = Default::default();
-        Ok(AddressAgent { netlink, renewals, held, absent, added, lists, handover, renewed })
+        let (absent, added, adopted, handover, renewed) = Default::default();
+        Ok(AddressAgent { netlink, renewals, held, absent, added, adopted, lists, handover, renewed })
     }
 
     /// The kernel's lists, as this agent sees them.
@@ -222,6 +226,7 @@ impl AddressAgent {
             self.delete(address).map_err(|error| format!("{ip} cannot be taken off {}: {error}", link.name))?;
         }
         self.added().remove(&ip);
+        self.adopted().remove(&ip);
         Ok(was_here)
     }
 

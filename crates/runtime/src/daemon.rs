@@ -30,11 +30,17 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::sync::{Arc, mpsc};
 
-/// Runs until an orderly end, and returns its reason.
+/// Runs until an orderly end, and returns its reason. `adopt` is [`Start::adopt`].
 ///
 /// # Errors
 /// See [`DaemonError`]; nothing was started for any but [`DaemonError::Machine`].
-pub fn run(config: Config, folders: Folders, node: Option<String>, version: &str) -> Result<String, DaemonError> {
+pub fn run(
+    config: Config,
+    folders: Folders,
+    node: Option<String>,
+    version: &str,
+    adopt: bool,
+) -> Result<String, DaemonError> {
     let machine = |what: &str| {
         let what = what.to_owned();
         move |error: io::Error| DaemonError::Machine { what, error }
@@ -68,6 +74,7 @@ pub fn run(config: Config, folders: Folders, node: Option<String>, version: &str
         volatile,
         volatile_lease,
         written_ago,
+        adopt,
         now: clock::now(),
         version: version.to_owned(),
     };

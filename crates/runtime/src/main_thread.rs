@@ -205,6 +205,7 @@ impl Main {
             }
             Output::ChangeList { id, change, commit } => self.edits.push_back((id, Edit::List(change), commit)),
             Output::WriteResources { id, text } => self.edits.push_back((id, Edit::Resources(text), true)),
+            Output::AdoptAddresses { resources } => self.network.adopt(&resources, &self.config.cluster.media),
             Output::Guard { resources } => self.network.guard(&resources),
             Output::AskWire { resources } => {
                 self.network.ask(resources, self.config.cluster.timing.question_period());

@@ -5,14 +5,15 @@ mod lacking;
 use crate::files::System;
 use crate::messages::{News, Post};
 use crate::urgent;
-use hearth_config::Config;
+use hearth_config::{Config, Medium};
 use hearth_controller::{AddressChange, Carrier, ForeignAddress, Input};
+use hearth_net::address::HeartbeatPath;
 use hearth_net::{AddressAgent, Announcer, AskEvent, Asker, Loss, NetEvent, Question, Relay, Snapshot, Watch};
 use hearth_types::{AddressSpec, NodeName, ResourceId, ResourceKind, ResourceSpec};
 use lacking::Lacking;
 use std::collections::BTreeMap;
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
@@ -81,6 +82,30 @@ impl Network {
     /// Looks for the scripts of these files, and says which this machine lacks.
     pub(crate) fn look_for_scripts(&mut self, config: &Config, system: System) {
         self.lacking.follow(config, system, self.post.clone());
+    }
+
+    /// Adopts those of the addresses that this node has permanently. The others stay foreign.
+    pub(crate) fn adopt(&self, resources: &[ResourceSpec], media: &[Medium]) {
+        let snapshot = match Snapshot::read() {
+            Ok(snapshot) => snapshot,
+            Err(error) => return tracing::warn!("no address is adopted, because they cannot be listed: {error}"),
+        };
+        let path = |medium: &Medium| {
+            let (interface, destination) = match medium {
+                Medium::Ucast { interface, peer, .. } => (interface, *peer),
+                Medium::Bcast { interface, .. } => (interface, Ipv4Addr::BROADCAST.into()),
+                Medium::Mcast { interface, group, .. } => (interface, (*group).into()),
+                Medium::Mcast6 { interface, group, .. } => (interface, (*group).into()),
+                Medium::Serial { .. } | Medium::Disk { .. } => return None,
+            };
+            Some(HeartbeatPath { interface: interface.clone(), destination })
+        };
+        let paths: Vec<HeartbeatPath> = media.iter().filter_map(path).collect();
+        for address in resources.iter().filter_map(ResourceSpec::address) {
+            if let Err(reason) = self.agent.adopt(address, &snapshot, &paths) {
+                tracing::warn!("{} is not adopted: {reason}", address.ip);
+            }
+        }
     }
 
     /// The complete set of addresses; says for each where it would be served.
@@ -200,6 +225,7 @@ impl Network {
             Ok(snapshot) => snapshot,
             Err(error) => return self.retry_later(&error),
         };
+        self.agent.forget_absent(&snapshot);
         self.agent.review_precedence(&snapshot);
         self.report_foreign(&snapshot);
         let networks = snapshot.networks();

@@ -90,6 +90,7 @@ impl Crowd {
                 log: Vec::new(),
                 volatile: None,
                 volatile_lease: None,
+                adopt: false,
                 written_ago: None,
                 now,
                 version: "crowd".into(),

@@ -114,7 +114,8 @@ impl World {
                 machine.lose_daemon();
                 self.close_watchdog(node);
             }
-            Output::Guard { .. } | Output::Announce { .. } | Output::Persist { .. } => {}
+            Output::AdoptAddresses { .. } | Output::Guard { .. } | Output::Announce { .. } | Output::Persist { .. } => {
+            }
         }
     }
 

@@ -42,6 +42,8 @@ pub struct Told {
 pub struct Machine {
     /// Its files.
     pub config: Config,
+    /// Its daemon is started with `--adopt`.
+    pub adopts: bool,
     /// Which variant of them.
     pub variant: usize,
     /// Whom the files that its daemon has read name.
@@ -176,6 +178,7 @@ impl Machine {
     pub fn new(config: Config, clock: Clock, links: usize, rng: Rng) -> Machine {
         Machine {
             config,
+            adopts: false,
             variant: 0,
             listed: Vec::new(),
             listed_at: Timestamp::ZERO,

@@ -228,6 +228,7 @@ impl World {
             volatile: machine.volatile.clone(),
             volatile_lease: if stale { Some(Timestamp(u64::MAX / 2)) } else { machine.lease },
             written_ago: machine.disk.written_at.map(|at| now.since(at)),
+            adopt: machine.adopts,
             now: machine.clock.local(now),
             version: "sim".into(),
         };

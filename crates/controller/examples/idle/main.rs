@@ -95,6 +95,7 @@ impl Cluster {
                 log: Vec::new(),
                 volatile: None,
                 volatile_lease: None,
+                adopt: false,
                 written_ago: None,
                 now: cluster.now,
                 version: "bench".into(),

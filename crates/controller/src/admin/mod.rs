@@ -18,6 +18,7 @@ use crate::effects::event::STOPPING;
 use crate::effects::{Effects, refused};
 use crate::epoch::EpochState;
 use crate::lease::Lease;
+use crate::peers::adoption::is_pinned;
 use crate::requests::names::Named;
 use crate::requests::{Goal, Requests, Wish};
 use hearth_cib::{ClearSubject, Entry, Record};
@@ -309,6 +310,15 @@ impl Requests {
             node.is_some() && !group.preferred.is_empty() && node != group.preferred.first()
         };
         let mut groups: Vec<GroupId> = record.model.groups.iter().filter(away).map(|group| group.id.clone()).collect();
+        // An adopted group of resources.crm has no preferred node: without its pin, its scores decide.
+        let is_unpinned = |group: &&GroupSpec| is_pinned(record, &group.id) && !away(group);
+        let unpinned: Vec<GroupId> = record.model.groups.iter().filter(is_unpinned).map(|it| it.id.clone()).collect();
+        if groups.is_empty() && !unpinned.is_empty() {
+            let (request, by) = (self.next_request(cluster), format!("failback by {by}"));
+            let entry = Entry::Failback { request: request.clone(), groups: unpinned, by: by.clone() };
+            let goal = Goal::Said("The adopted groups are no longer pinned, and may move now.".to_owned());
+            return Ok(Wish::new(request, entry, goal).told("record", &by));
+        }
         if groups.is_empty() {
             let text = "Nothing to do: every group runs on its preferred node.".to_owned();
             return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
@@ -322,6 +332,9 @@ impl Requests {
         match dc.would_stay(cluster, &entry, &groups, &Goal::Home) {
             Ok(idle) => leave_out(&idle, &mut groups, &mut entry),
             Err(stays) => return Err(stays.refused(cluster)),
+        }
+        if let Entry::Failback { groups: named, .. } = &mut entry {
+            named.extend(unpinned);
         }
         Ok(Wish { groups, wait, ..Wish::new(request, entry, Goal::Home) }.told("record", &by))
     }

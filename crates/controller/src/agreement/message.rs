@@ -61,6 +61,8 @@ pub(crate) enum PeerMessage {
     /// All virtual IPs that the sender has although Hearth did not add them, at each change. A daemon that does not know this
     /// message drops it, so it needs no wire version.
     ForeignAddresses(ForeignAddresses),
+    /// Whether the sender is adopting. An older daemon drops this message too.
+    Adopting(bool),
 }
 
 /// Something that all copies of a resource hear (`notify`).
@@ -107,7 +109,7 @@ impl PeerMessage {
             | PeerMessage::ListSaid { .. }
             | PeerMessage::Notice(_)
             | PeerMessage::NoticeHeard { .. } => true,
-            PeerMessage::Private(_) | PeerMessage::ForeignAddresses(_) => false,
+            PeerMessage::Private(_) | PeerMessage::ForeignAddresses(_) | PeerMessage::Adopting(_) => false,
             PeerMessage::Relay { message, .. } => message.is_repeated(),
             PeerMessage::Ledger(message) => message.is_repeated(),
         }

@@ -1,5 +1,6 @@
 //! What the DC does: keeps the record true to what is known of the nodes, and proposes the plan.
 
+mod adoption;
 pub(crate) mod decided;
 pub(crate) mod failure_expiry;
 pub(crate) mod flap_damping;
@@ -20,7 +21,9 @@ use crate::fencing::Fencing;
 use crate::peers::address_names::spelt_out;
 use hearth_cib::{Entry, MemberState, NodeRecord, Record, Rejection};
 use hearth_scheduler::Alive;
-use hearth_types::{EpochName, Incarnation, Index, NodeIdentity, NodeName, PermitKind, ResourceId, Timestamp};
+use hearth_types::{
+    Admission, EpochName, Incarnation, Index, NodeIdentity, NodeName, PermitKind, ResourceId, Timestamp,
+};
 use hearth_wire::{Heartbeat, NodeStatus};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -214,6 +217,7 @@ fn propose_admission(
     if cluster.leaving.contains(&name) && (!votes || gone) {
         return;
     }
+    let is_first_admission = known.admission == Admission::default();
     let mut next = record.clone();
     let entry = Entry::Admit { node: name.clone(), identity, incarnation };
     if let Err(rejection) = next.apply(next.applied.next(), &entry) {
@@ -228,7 +232,9 @@ fn propose_admission(
         cluster.propose(word);
     }
     // Its own word has cleared what was known before: what it runs by now stands in this request alone.
-    if !may_run.is_empty() && !next.is_unclean_with(&name, &may_run) {
+    // A node that has never been a member cannot be the loser of a split: its probes decide what is adopted.
+    let adopts = is_first_admission && cluster.adopting_nodes().any(|node| *node == name);
+    if !adopts && !may_run.is_empty() && !next.is_unclean_with(&name, &may_run) {
         let reason = "it ran resources of its own during the split".to_owned();
         cluster.propose(Entry::Unclean { node: name, reason, running: may_run, identity: Some(identity) });
     }

@@ -5,9 +5,11 @@
 use crate::Output;
 use crate::cluster::Cluster;
 use crate::dc::Dc;
+use crate::dc::adoption::{pin_if_adopted, propose_adoptions};
 use crate::effects::Effects;
 use crate::fencing::Fencing;
 use crate::later::{Later, is_large};
+use crate::requests::Requests;
 use hearth_cib::Record;
 use hearth_scheduler::{Alive, Course, Wished};
 use hearth_types::{GroupId, Timestamp};
@@ -131,9 +133,18 @@ impl Dc {
         }
     }
 
-    pub(crate) fn propose_plan(&mut self, cluster: &mut Cluster, fencing: &mut Fencing, fx: &mut Effects) {
+    pub(crate) fn propose_plan(
+        &mut self,
+        cluster: &mut Cluster,
+        requests: &mut Requests,
+        fencing: &mut Fencing,
+        fx: &mut Effects,
+    ) {
         self.plans.begin(cluster.last_wake_at);
         self.plans.goes_on = false;
+        if propose_adoptions(cluster, requests, fencing, fx) {
+            return;
+        }
         let Some(record) = cluster.record_with_pending() else { return };
         if (self.is_planned(cluster, record) && self.plans.are_made()) || fencing.waits_for_unseen(cluster, fx) {
             return;
@@ -160,6 +171,7 @@ impl Dc {
         self.planned = Some((record.applied, alive, record.epoch.clone()));
         for action in actions.by_ref().take(self.plans.entries) {
             self.plans.entries -= 1;
+            pin_if_adopted(cluster, requests, &action.entry);
             cluster.propose(action.entry);
         }
         if actions.next().is_some() {

@@ -54,7 +54,7 @@ impl EpochState {
             _ => None,
         };
         Rights {
-            keep: keep || lease.is_undecided(cluster, now),
+            keep: keep || lease.is_undecided(cluster, now) || cluster.adoptions.is_joining(),
             start,
             only_again: cluster.may_have_unheard_rival(now),
             not_after,

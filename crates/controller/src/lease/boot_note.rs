@@ -75,7 +75,8 @@ impl Lease {
         if !std::mem::take(&mut fx.volatile_dirty) {
             return;
         }
-        let mut started = self.started.clone();
+        // A daemon that replaces an adopting one must adopt too, and must not take what was found for its own.
+        let mut started = if cluster.adoptions.is_joining() { StartedList::default() } else { self.started.clone() };
         if !resources.probes_done {
             started.add_unknown(&self.inherited);
         }

@@ -131,10 +131,17 @@ impl Lease {
         let unique: Vec<ResourceSpec> = addresses.into_iter().filter(|spec| known.insert(spec.id.clone())).collect();
         if unique != resources.guarded {
             let given_up = self.lapsed(cluster, resources);
+            let before: BTreeSet<&ResourceId> = resources.guarded.iter().map(|spec| &spec.id).collect();
+            let new = unique.iter().filter(|spec| !before.contains(&spec.id));
+            let adoptable: Vec<ResourceSpec> =
+                new.filter(|spec| cluster.may_adopt_address(spec, resources.probes_done)).cloned().collect();
             resources.guarded.clone_from(&unique);
             fx.out.insert(0, Output::Guard { resources: unique });
             if !given_up.is_empty() {
                 fx.out.insert(1, Output::GateShut { resources: given_up });
+            }
+            if !adoptable.is_empty() {
+                fx.out.insert(0, Output::AdoptAddresses { resources: adoptable });
             }
         }
     }

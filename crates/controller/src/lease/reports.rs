@@ -18,7 +18,7 @@ impl Lease {
         let record = cluster.ledger.record().filter(|record| record.has_leases() && self.confirmed)?;
         let node = record.nodes.get(&cluster.local)?;
         let due = !node.leased && node.incarnation == cluster.incarnation && node.member == MemberState::Admitted;
-        due.then(|| Entry::Leased {
+        (due && !cluster.adoptions.is_joining()).then(|| Entry::Leased {
             node: cluster.local.clone(),
             incarnation: cluster.incarnation,
             epoch: record.epoch.clone(),

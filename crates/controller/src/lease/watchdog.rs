@@ -128,7 +128,7 @@ impl Lease {
     pub(crate) fn pet_watchdog(&mut self, cluster: &Cluster, resources: &Resources, fx: &mut Effects, now: Timestamp) {
         let Some(device) = self.watchdog.device.clone() else { return };
         let halted = cluster.shutdown.as_ref().is_some_and(|shutdown| shutdown.halted);
-        let active = self.confirmed && cluster.status_word() == NodeStatus::Active;
+        let active = self.confirmed && cluster.status_word() == NodeStatus::Active && !cluster.adoptions.is_joining();
         if halted || !(self.watchdog.ordered || active) {
             return;
         }
@@ -166,8 +166,8 @@ impl Lease {
         // A right that is back is one to what this node is given, not to what it was superseded in: the
         // other machine runs that, or both would go on with one disk until the agent's timeout.
         let owes = !self.watchdog.lost.is_empty();
-        // At a first start no other node can be waiting for the reset.
-        let holding = owes || (resources.executor.holds_anything() && resources.first_start.is_none());
+        // No other node can be waiting for the reset of an adopting node that has never had a lease.
+        let holding = owes || (resources.executor.holds_anything() && !cluster.adoptions.is_joining());
         let keep = if owes { LeaseTerm::No } else { self.term };
         may_pet(now, keep, holding, cluster.config.cluster.timing.lease())
     }

@@ -135,6 +135,6 @@ impl Node {
         self.cluster.let_leavers_go();
         shrink_voters(&mut self.cluster, &self.lease, now);
         self.epoch.invite(&mut self.cluster, &self.lease, now);
-        self.dc.propose_plan(&mut self.cluster, &mut self.fencing, &mut self.fx);
+        self.dc.propose_plan(&mut self.cluster, &mut self.requests, &mut self.fencing, &mut self.fx);
     }
 }

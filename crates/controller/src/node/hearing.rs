@@ -71,6 +71,7 @@ impl Node {
         if known != Some(heartbeat.incarnation) || !self.agreement.channels.contains_key(&heartbeat.from) {
             self.agreement.open_channel(&self.cluster, &heartbeat.from, heartbeat.incarnation);
             self.agreement.send_foreign_report(&self.cluster, &heartbeat.from);
+            self.agreement.send_adoption_report(&self.cluster, &heartbeat.from);
             self.epoch.peer_restarted(&heartbeat.from);
             self.fx.beat_now = true;
             news = true;
@@ -118,6 +119,7 @@ impl Node {
             }
             self.resources.attributes.share_private(&self.cluster, &mut self.agreement, from);
             self.agreement.send_foreign_report(&self.cluster, from);
+            self.agreement.send_adoption_report(&self.cluster, from);
         }
         for bytes in received.messages {
             // A peer that holds the key and says nonsense is a bug or a version that we do not speak: dropped.
@@ -169,6 +171,7 @@ impl Node {
             }
             PeerMessage::Private(all) => self.resources.attributes.take_private(from, all),
             PeerMessage::ForeignAddresses(addresses) => self.cluster.store_foreign_report(from, addresses),
+            PeerMessage::Adopting(is_adopting) => self.cluster.store_adoption_report(from, is_adopting),
             PeerMessage::Notice(notice) => self.resources.notices.take_notice(now, from, *notice),
             PeerMessage::NoticeHeard { run, number, known } => {
                 self.resources.notices.take_answer(&self.cluster, from, (run, number), known);

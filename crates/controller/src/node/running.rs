@@ -48,7 +48,7 @@ impl Node {
         // A wait for the files begins before the executor sees a new record, and ends after that.
         let awaits_files = self.rewriting.is_writing(&self.cluster);
         let was_waiting = self.resources.executor.context().awaits_files;
-        if let Some(context) = self.resources.new_context(&self.cluster, now, awaits_files || was_waiting) {
+        if let Some(context) = self.resources.new_context(&self.cluster, awaits_files || was_waiting) {
             self.tell(now, context);
         }
         let rights = self.epoch.rights(&self.cluster, &self.lease, now);
@@ -67,7 +67,10 @@ impl Node {
                 self.tell(now, ExecutorInput::RecordChanged(&record));
             }
         }
-        if let Some(context) = self.resources.new_context(&self.cluster, now, awaits_files) {
+        if !self.fx.record_changed {
+            self.agreement.advance_adoption(&mut self.cluster, &mut self.fx, self.lease.term.holds(now));
+        }
+        if let Some(context) = self.resources.new_context(&self.cluster, awaits_files) {
             self.tell(now, context);
         }
         // What was silent before somebody turned up who cannot be read starts nothing: then the wire is told first.

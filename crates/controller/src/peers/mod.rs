@@ -3,6 +3,7 @@
 
 pub(crate) mod address_names;
 mod addresses;
+pub(crate) mod adoption;
 mod boot;
 pub(crate) mod connectivity;
 pub(crate) mod foreign_addresses;

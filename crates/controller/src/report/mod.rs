@@ -113,6 +113,7 @@ impl View<'_> {
             format!("The ping node {target} is {node} itself: it counts for nothing. Name the router in its place.")
         }));
         notes.extend(self.cluster.foreign_address_notes());
+        notes.extend(self.cluster.adoption_notes());
         notes.extend(self.lease.watchdog.note());
         notes.extend(self.lease.self_fence_note(self.cluster, self.resources, now));
         notes.extend(self.lease.fence_slot.note());

@@ -1,15 +1,14 @@
 //! This node's executor: what it is told, and what becomes of its orders.
 
 mod addresses;
+mod adoption;
 pub(crate) mod copies;
-pub(crate) mod first_start;
 pub(crate) mod node_attributes;
 
 use crate::Severity;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::resources::copies::Notices;
-use crate::resources::first_start::FirstStart;
 use crate::resources::node_attributes::Told;
 use hearth_cib::{Entry, Record, Report, ReportKind};
 use hearth_executor::{Context, Executor, ExecutorInput, ExecutorOutput, NoteKind, OutgoingReport, Policy, Rights};
@@ -51,9 +50,6 @@ pub(crate) struct Resources {
     /// Since when this node has had no quorum. Only kept for a cluster with resources.crm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     without_quorum_since: Option<Timestamp>,
-    /// Set while this node leaves running what it found at its first start.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub first_start: Option<FirstStart>,
 }
 
 /// For how many deadtimes a restart waits for other nodes while nothing can be agreed.
@@ -80,7 +76,6 @@ impl Resources {
             attributes: Told::default(),
             notices: Notices::default(),
             without_quorum_since: None,
-            first_start: None,
         }
     }
 }
@@ -150,7 +145,10 @@ impl Cluster {
 }
 
 impl Effects {
-    pub(crate) fn note_executor(&mut self, cluster: &Cluster, now: Timestamp, note: hearth_executor::Note) {
+    pub(crate) fn note_executor(&mut self, cluster: &Cluster, now: Timestamp, mut note: hearth_executor::Note) {
+        if note.kind == NoteKind::FoundRunning && cluster.adoptions.is_under_way() {
+            (note.kind, note.text) = (NoteKind::Adopted, "found running; it is left running for adoption".into());
+        }
         self.alerts.alert_local_failure(cluster, now, &note);
         let (severity, name) = match note.kind {
             NoteKind::Starting => (Severity::Info, "resource-starting"),
@@ -221,15 +219,9 @@ impl Resources {
     }
 
     /// Returns this node's circumstances as an input, unless the executor has them.
-    pub(crate) fn new_context(
-        &mut self,
-        cluster: &Cluster,
-        now: Timestamp,
-        awaits_files: bool,
-    ) -> Option<ExecutorInput<'static>> {
-        self.first_start = self.first_start.and_then(|it| it.advance(cluster, self.told_rights, now));
+    pub(crate) fn new_context(&self, cluster: &Cluster, awaits_files: bool) -> Option<ExecutorInput<'static>> {
         let is_releasing = cluster.shutdown.is_some() || cluster.ledger.record().is_none();
-        let context = Context { is_releasing, awaits_files, is_first_start: self.first_start.is_some() };
+        let context = Context { is_releasing, awaits_files, is_first_start: cluster.adoptions.is_under_way() };
         (context != self.executor.context()).then_some(ExecutorInput::Context(context))
     }
 

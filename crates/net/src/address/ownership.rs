@@ -37,11 +37,12 @@ impl AddressAgent {
         self.added.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns true if this daemon or a previous one added the address. Any other address is neither taken over nor removed,
+    /// Returns true if this daemon or a previous one added or adopted the address. Any other address is neither taken over nor removed,
     /// because the node could lose its network.
     pub(crate) fn is_ours(&self, address: &Address) -> bool {
         self.held.lock().get(&address.ip).is_some_and(|held| held.index == address.index)
             || self.was_added_by_hearthd(address)
+            || self.is_adopted(address)
     }
 
     pub(super) fn was_added_by_hearthd(&self, address: &Address) -> bool {
@@ -66,7 +67,9 @@ impl AddressAgent {
     /// The addresses cannot be listed.
     pub fn the_machines_own(&self, ips: &[IpAddr]) -> io::Result<BTreeSet<IpAddr>> {
         let snapshot = Snapshot::read()?;
-        let is_own = |ip: &&IpAddr| snapshot.holders(**ip).any(|(address, _)| !self.is_ours(address));
+        let awaiting = self.awaiting_gate();
+        let is_own =
+            |ip: &&IpAddr| awaiting.contains(ip) || snapshot.holders(**ip).any(|(address, _)| !self.is_ours(address));
         Ok(ips.iter().filter(is_own).copied().collect())
     }
 

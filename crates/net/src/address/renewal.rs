@@ -117,8 +117,8 @@ impl AddressAgent {
     }
 
     fn take_over(&self, spec: &AddressSpec, snapshot: &Snapshot) -> Result<(), String> {
-        let Some((address, link)) = snapshot.holders(spec.ip).find(|(address, _)| self.was_added_by_hearthd(address))
-        else {
+        let mut holders = snapshot.holders(spec.ip);
+        let Some((address, link)) = holders.find(|(it, _)| self.was_added_by_hearthd(it) || self.is_adopted(it)) else {
             return Err(format!("{} is not on any interface here, so its lifetime cannot be renewed", spec.ip));
         };
         let held = HeldAddress {

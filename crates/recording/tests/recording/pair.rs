@@ -98,6 +98,7 @@ impl Pair {
                 log: Vec::new(),
                 volatile: None,
                 volatile_lease: None,
+                adopt: false,
                 written_ago: None,
                 now,
                 version: "test".into(),

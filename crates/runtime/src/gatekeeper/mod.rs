@@ -82,6 +82,10 @@ pub(crate) trait Addresses {
     fn the_machines_own(&self, ips: &[IpAddr]) -> io::Result<BTreeSet<IpAddr>>;
     /// As [`AddressAgent::behind_directors`].
     fn behind_directors(&self, ips: &BTreeSet<IpAddr>) -> io::Result<BTreeSet<IpAddr>>;
+    /// As [`AddressAgent::awaiting_gate`].
+    fn awaiting_gate(&self) -> Vec<IpAddr>;
+    /// As [`AddressAgent::enter_gate`].
+    fn enter_gate(&self, ips: &[IpAddr]);
 }
 
 impl Addresses for AddressAgent {
@@ -117,6 +121,14 @@ impl Addresses for AddressAgent {
 
     fn behind_directors(&self, ips: &BTreeSet<IpAddr>) -> io::Result<BTreeSet<IpAddr>> {
         AddressAgent::behind_directors(self, ips)
+    }
+
+    fn awaiting_gate(&self) -> Vec<IpAddr> {
+        AddressAgent::awaiting_gate(self)
+    }
+
+    fn enter_gate(&self, ips: &[IpAddr]) {
+        AddressAgent::enter_gate(self, ips);
     }
 }
 
@@ -354,8 +366,9 @@ impl<D: Door, A: Addresses> Gatekeeper<D, A> {
             let addresses = self.addresses(&*resources).collect();
             self.ticked = (resources, Arc::new(addresses));
         }
+        let has_adopted = self.open_for_adopted(end);
         let is_served = |ip: &IpAddr| self.ticked.1.contains(ip);
-        if self.is_outdated || self.left_alone.difference(&self.ungated).any(is_served) {
+        if has_adopted || self.is_outdated || self.left_alone.difference(&self.ungated).any(is_served) {
             // It is to be served now: whoever had it here has taken it away, or the start will say so.
             news.extend(self.build());
         }
@@ -370,6 +383,20 @@ impl<D: Door, A: Addresses> Gatekeeper<D, A> {
             self.stands(false);
         }
         news
+    }
+
+    /// Opens the gate for adopted addresses before it filters them, so that no packet is lost. Returns true if it did.
+    fn open_for_adopted(&mut self, end: Timestamp) -> bool {
+        let Some(gate) = self.gate.as_mut().filter(|_| !self.left_alone.is_empty()) else { return false };
+        let mut adopted = self.agent.awaiting_gate();
+        adopted.retain(|ip| self.ticked.1.contains(ip));
+        let clock = self.clock;
+        let is_open =
+            !adopted.is_empty() && matches!(gate.tick(&self.ticked.1, &|| end.since(clock())), Ok(Ticked::For(_)));
+        if is_open {
+            self.agent.enter_gate(&adopted);
+        }
+        is_open
     }
 
     fn addresses<'a>(&self, resources: impl IntoIterator<Item = &'a ResourceId>) -> impl Iterator<Item = IpAddr> {

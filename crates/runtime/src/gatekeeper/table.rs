@@ -139,6 +139,12 @@ impl Addresses for PaperAddresses {
     fn behind_directors(&self, ips: &BTreeSet<IpAddr>) -> std::io::Result<BTreeSet<IpAddr>> {
         Ok(ips.clone())
     }
+
+    fn awaiting_gate(&self) -> Vec<IpAddr> {
+        Vec::new()
+    }
+
+    fn enter_gate(&self, _: &[IpAddr]) {}
 }
 
 fn resource(id: &str, kind: ResourceKind) -> ResourceSpec {

@@ -32,6 +32,7 @@ fn start_with(haresources: &str) -> Start {
         log: Vec::new(),
         volatile: None,
         volatile_lease: None,
+        adopt: false,
         written_ago: None,
         now: clock::now(),
         version: "test".into(),

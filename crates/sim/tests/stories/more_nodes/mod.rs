@@ -1,6 +1,7 @@
 //! The rules of three and more voters.
 
 mod address_conditions;
+mod adoption;
 mod every_fault;
 mod faults;
 mod joining;

@@ -1,0 +1,149 @@
+//! Which nodes are adopting, and what the DC must decide before a group that they found is theirs (R-TAKE-14).
+
+use crate::cluster::Cluster;
+use hearth_cib::{Record, ResourceState};
+use hearth_graph::{MAINTENANCE_ATTRIBUTE, Management};
+use hearth_types::{GroupId, GroupSpec, Incarnation, NodeName, ResourceSpec};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The author of the requested placements that pin adopted groups.
+pub(crate) const PINNED_BY: &str = "adoption";
+
+/// The progress of this node's adoption.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Phase {
+    /// The node has never had a lease, so no other node counts on it to stop anything.
+    Joining,
+    /// The node has a lease and is waiting for its assignments.
+    Deciding,
+    /// The ordinary rules apply.
+    Ended,
+}
+
+/// The adoptions of this node and its peers.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Adoptions {
+    /// `None` if this daemon has never been adopting.
+    pub local: Option<Phase>,
+    /// The adopting peers, each with the incarnation that reported it.
+    peers: BTreeMap<NodeName, Incarnation>,
+}
+
+impl Adoptions {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.local.is_none() && self.peers.is_empty()
+    }
+
+    /// Returns true while this node leaves running what it found.
+    pub(crate) fn is_under_way(&self) -> bool {
+        matches!(self.local, Some(Phase::Joining | Phase::Deciding))
+    }
+
+    /// Returns true while this node does so without a lease.
+    pub(crate) fn is_joining(&self) -> bool {
+        self.local == Some(Phase::Joining)
+    }
+}
+
+/// The next step towards adopting a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// Take it from a node that has not started it, typically because the address was in use.
+    Unassign,
+    /// Wait until that node has confirmed that nothing is running there.
+    Wait,
+    Assign,
+}
+
+/// Returns true if a node has reported that a resource is running.
+pub(crate) fn is_found(record: &Record, member: &ResourceSpec, node: &NodeName) -> bool {
+    record.flag(&member.id, node).is_some() && record.is_started(&member.id, node)
+}
+
+/// Returns true if a group is pinned where it was adopted.
+pub(crate) fn is_pinned(record: &Record, group: &GroupId) -> bool {
+    record.placements.get(group).is_some_and(|placement| placement.by == PINNED_BY)
+}
+
+impl Cluster {
+    pub(crate) fn store_adoption_report(&mut self, node: &NodeName, is_adopting: bool) {
+        match self.members.peer(node).and_then(|peer| peer.incarnation).filter(|_| is_adopting) {
+            Some(incarnation) => self.adoptions.peers.insert(node.clone(), incarnation),
+            None => self.adoptions.peers.remove(node),
+        };
+    }
+
+    /// Returns the live nodes that are adopting, including this one.
+    pub(crate) fn adopting_nodes(&self) -> impl Iterator<Item = &NodeName> {
+        let is_current = |(name, incarnation): &(&NodeName, &Incarnation)| {
+            self.members.peer(name).is_some_and(|peer| peer.is_alive() && peer.incarnation == Some(**incarnation))
+        };
+        let peers = self.adoptions.peers.iter().filter(is_current).map(|(name, _)| name);
+        self.adoptions.is_under_way().then_some(&self.local).into_iter().chain(peers)
+    }
+
+    /// Returns a live node whose probes adoption is waiting for. A cluster that runs something never waits, because that
+    /// could delay a failover.
+    pub(crate) fn adoption_waits_for<'a>(&self, record: &'a Record) -> Option<&'a NodeName> {
+        let is_live = |name: &NodeName| *name == self.local || (self.members.is_alive(name) && !self.is_refused(name));
+        let unprobed = record.nodes.iter().filter(|(_, node)| record.assignments.is_empty() && !node.probed);
+        unprobed.map(|(name, _)| name).find(|name| is_live(name) && !self.leaving.contains(*name))
+    }
+
+    /// Returns true if neither maintenance nor `is-managed=false` applies to a group on a node.
+    pub(crate) fn is_managed_on(&self, record: &Record, group: &GroupSpec, node: &NodeName) -> bool {
+        let graph = &self.config.graph;
+        record.maintenance_of(&group.id).is_none()
+            && !graph.is_node_in_maintenance(node, record.attribute(node, MAINTENANCE_ATTRIBUTE))
+            && group.resources.iter().all(|member| graph.management(member) == Management::Managed)
+    }
+
+    /// Returns the next step, or `None` if the group is adopted, was not found on `node`, or may be running elsewhere too.
+    /// The planner adopts the groups that are not managed.
+    pub(crate) fn adoption_step(&self, record: &Record, group: &GroupSpec, node: &NodeName) -> Option<Step> {
+        let assigned = record.assignments.get(&group.id).map(|assignment| &assignment.node);
+        let mut found = group.resources.iter().filter(|member| is_found(record, member, node)).peekable();
+        if assigned == Some(node) || found.peek().is_none() || !self.is_managed_on(record, group, node) {
+            return None;
+        }
+        let mut step = Step::Assign;
+        for member in group.resources.iter().filter(|member| !member.owns.is_empty()) {
+            for other in record.active_nodes(&member.id).filter(|other| *other != node) {
+                let state = record.states.get(&(member.id.clone(), other.clone()));
+                let is_heard = *other == self.local || self.members.is_alive(other);
+                let can_confirm = is_heard && record.check_node(other).is_ok() && !self.says_it_cannot_write(other);
+                if !can_confirm || state.is_some_and(|state| *state != ResourceState::Stopped) {
+                    return None;
+                }
+                step = Step::Wait;
+            }
+        }
+        match (assigned, step) {
+            (Some(_), _) => found.any(|member| !member.owns.is_empty()).then_some(Step::Unassign),
+            (None, Step::Assign) => record.check_exclusive(group, node).is_ok().then_some(step),
+            (None, _) => Some(step),
+        }
+    }
+
+    /// Returns the sentences for `hearth status`.
+    pub(crate) fn adoption_notes(&self) -> Vec<String> {
+        let mut notes = Vec::new();
+        if self.adoptions.is_under_way() {
+            let awaited = self.record().and_then(|record| self.adoption_waits_for(record));
+            let until = awaited.map_or("the cluster has assigned it".into(), |node| format!("{node} has probed"));
+            notes.push(format!("This node is adopting: what it found keeps running untouched until {until}."));
+        }
+        let Some(record) = self.record() else { return notes };
+        let pinned: Vec<&GroupId> = record.placements.keys().filter(|group| is_pinned(record, group)).collect();
+        match pinned[..] {
+            [] => {}
+            [one] => notes.push(format!("{one} was adopted, and stays where it was found until `hearth failback`.")),
+            _ => notes.push(format!(
+                "{} groups were adopted, and stay where they were found until `hearth failback`.",
+                pinned.len()
+            )),
+        }
+        notes
+    }
+}
