@@ -47,7 +47,8 @@ impl EpochState {
         let current = !cluster.has_leases() || lease.is_current(now, cluster.config.cluster.timing.lease());
         let settled =
             lease.participation() == Participation::Full && !self.awaits_word(cluster, now) && !cluster.is_listening();
-        let sure = lease.doubted_for(cluster, now).is_none() && self.untold.is_none();
+        let sure =
+            lease.doubted_for(cluster, now).is_none() && self.untold.is_none() && !cluster.awaits_adopting_peer();
         let start = keep && settled && admitted && current && sure && cluster.disk_failed.is_none();
         let not_after = match lease.term {
             LeaseTerm::Until(end) if start => Some(end),

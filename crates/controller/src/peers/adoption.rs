@@ -91,6 +91,15 @@ impl Cluster {
         unprobed.map(|(name, _)| name).find(|name| is_live(name) && !self.leaving.contains(*name))
     }
 
+    /// Returns true while an adopting peer is a member but has not reported what it found. Nothing may be started then: its
+    /// admission has ended the network probes for addresses (R-TAKE-6), and the cluster state does not show its addresses yet.
+    pub(crate) fn awaits_adopting_peer(&self) -> bool {
+        let Some(record) = self.record() else { return false };
+        let is_probing =
+            |name: &NodeName| record.is_admitted(name) && record.nodes.get(name).is_some_and(|it| !it.probed);
+        self.adopting_nodes().any(|name| *name != self.local && is_probing(name))
+    }
+
     /// Returns true if neither maintenance nor `is-managed=false` applies to a group on a node.
     pub(crate) fn is_managed_on(&self, record: &Record, group: &GroupSpec, node: &NodeName) -> bool {
         let graph = &self.config.graph;
