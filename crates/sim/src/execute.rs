@@ -9,7 +9,7 @@ use crate::mutant::Mutant;
 use crate::queue::What;
 use crate::world::World;
 use hearth_controller::{AddressChange, Input, Output};
-use hearth_types::{NodeName, OpAction, OpId, OpOutcome, OpRequest, OpResult, ResourceId, Timestamp};
+use hearth_types::{OpAction, OpId, OpOutcome, OpRequest, OpResult, ResourceId, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -98,8 +98,7 @@ impl World {
                 self.ask_on(node);
             }
             Output::ProbePeer { nodes } => {
-                let names: Vec<&NodeName> = nodes.keys().collect();
-                machine.probes = names.iter().filter_map(|name| self.site.layout.node(name.as_str())).collect();
+                machine.probes = nodes.keys().filter_map(|name| self.site.layout.node(name.as_str())).collect();
                 self.ask_on(node);
             }
             Output::Volatile { text } => machine.volatile = Some(noted(&text, self.site.mutant)),
