@@ -59,6 +59,8 @@ fn expect_adoption_and_failover(bench: Bench, since: u64) {
     });
     bench.order("a", &["maintenance", "off"]);
     let end = bench.watch(2 * crate::bench::DEADTIME);
+    // A request that is still in flight would count as lost.
+    bench.watch(crate::bench::DEADTIME);
     let felt = bench.client.felt(since, end);
     assert_eq!(felt.lost, 0, "{felt:?}");
     assert!(has(&bench, "b", "10.77.0.50") && !has(&bench, "a", "10.77.0.50"));
