@@ -122,11 +122,11 @@ fn a_group_of_existing_primitives_can_be_added() {
 /// Harm: an option that the daemon ignores stays in the file, and the operator keeps relying on it.
 #[test]
 fn a_refused_option_blocks_a_change_until_it_is_removed() {
-    let folder = folder_with("primitive a lsb:webserver meta multiple-active=block\n");
+    let folder = folder_with("primitive a lsb:webserver meta critical=false\n");
     let add =
         |id| configure(folder.path(), Path::new("/nonexistent"), &["add", "--yes", "primitive", id, "lsb:webserver"]);
     let (code, said) = add("b");
-    assert!(code == Some(6) && said.contains("`multiple-active=block` is not supported"), "{code:?}: {said}");
+    assert!(code == Some(6) && said.contains("`critical=false` is not supported"), "{code:?}: {said}");
     let (code, said) = add("a");
     assert!(code != Some(6) && said.contains("hearthd is not running"), "{code:?}: {said}");
 }

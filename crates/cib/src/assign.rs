@@ -84,6 +84,7 @@ impl Record {
         let assignment = AssignmentId(self.applied.0);
         for member in self.included_members(&group) {
             self.may_be_active.insert((member.id.clone(), node.clone()), assignment);
+            self.forget_single_instance(&member.id);
         }
         self.assignments
             .insert(id.clone(), Assignment { node: node.clone(), id: assignment, reason: reason.to_string() });
@@ -181,6 +182,7 @@ impl Record {
         let (resources, group): (BTreeSet<ResourceId>, GroupId) = match subject {
             ClearSubject::All => {
                 self.failures.clear();
+                self.clear_duplicates(|_| true);
                 self.placements.clear();
                 self.note("all failures and moves by hand were cleared".to_string());
                 return Ok(());
@@ -196,6 +198,7 @@ impl Record {
             }
         };
         self.failures.retain(|(id, _, _), _| !resources.contains(id));
+        self.clear_duplicates(|id| resources.contains(id));
         self.placements.remove(&group);
         self.note(format!("failures of {group} were cleared"));
         Ok(())

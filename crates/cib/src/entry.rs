@@ -5,8 +5,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
 use hearth_types::{
-    Admission, AssignmentId, EpochName, GroupId, Incarnation, Index, NodeIdentity, NodeName, OpAction, PermitKind,
-    ResourceId, ResourceModel,
+    Admission, AssignmentId, EpochName, GroupId, Incarnation, Index, MultipleActive, NodeIdentity, NodeName, OpAction,
+    PermitKind, ResourceId, ResourceModel,
 };
 use serde::{Deserialize, Serialize};
 
@@ -99,6 +99,22 @@ pub enum ReportKind {
         /// What the agent said.
         message: String,
     },
+    /// A start or stop failed, and `on-fail` asks for a response that the other reports cannot express. Counts; the flag stays.
+    /// From [`crate::OVERRIDES_FROM`] on.
+    ActionFailed {
+        /// The action.
+        action: OpAction,
+        /// Exit code, if a process was involved.
+        code: Option<i32>,
+        /// The agent's message.
+        message: String,
+    },
+    /// An instance was found that Hearth did not start, and that is not assigned to this node. Changes no flag. From
+    /// [`crate::OVERRIDES_FROM`] on.
+    Unexpected {
+        /// What follows if another node runs the resource too.
+        response: MultipleActive,
+    },
 }
 
 /// One report (R-TAKE-1). Applied in the order of `number`, each once; the sender repeats it until the record shows it.
@@ -122,7 +138,7 @@ pub struct Report {
 }
 
 impl ReportKind {
-    /// Returns true if the report adds a [`crate::Failure`] to the cluster state.
+    /// Returns true if the report may add a [`crate::Failure`] to the cluster state.
     pub fn is_failure(&self) -> bool {
         match self {
             Self::ProbeFailed { .. }
@@ -130,6 +146,8 @@ impl ReportKind {
             | Self::StartFailed { .. }
             | Self::StopFailed { .. }
             | Self::StopForced { .. }
+            | Self::ActionFailed { .. }
+            | Self::Unexpected { .. }
             | Self::MonitorFailed { .. } => true,
             Self::Started | Self::Running | Self::Stopped | Self::NotRunning | Self::Sent | Self::Stale => false,
         }

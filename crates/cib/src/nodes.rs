@@ -455,7 +455,9 @@ impl Record {
         self.go_on_cleaning(resource);
         if self.active_nodes(resource).next().is_none() {
             self.orphans.remove(resource);
-            self.overrides.restarting.remove(resource);
+            if self.overrides.duplicates_of(resource, hearth_types::MultipleActive::StopOnly).is_none() {
+                self.overrides.restarting.remove(resource);
+            }
             if self.model.resource(resource).is_none() {
                 self.states.retain(|(id, _), _| id != resource);
                 self.failures.retain(|(id, _, _), _| id != resource);

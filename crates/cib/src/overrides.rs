@@ -8,7 +8,7 @@ use core::fmt;
 use hearth_types::{GroupSpec, NodeName, ResourceId, ResourceSpec};
 use serde::{Deserialize, Serialize};
 
-use crate::{Model, Record, Rejection};
+use crate::{Duplicates, Model, Record, Rejection};
 
 /// The first wire version with overrides, limits and [`crate::ReportKind::Stale`]. An older daemon could not read them.
 pub const OVERRIDES_FROM: u8 = 6;
@@ -38,15 +38,18 @@ pub struct Overrides {
     /// The disabled resources by [`ResourceSpec::primitive`] name, each with the user who stopped it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub disabled: BTreeMap<String, String>,
-    /// The instances that have yet to stop for a restart.
+    /// The instances that have yet to stop for a restart. With `multiple-active=stop_only` the restart waits for `hearth clear`.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub restarting: BTreeSet<ResourceId>,
+    /// The resources that `multiple-active` stops or withholds until an operator clears them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub duplicates: BTreeMap<ResourceId, Duplicates>,
 }
 
 impl Overrides {
     /// Returns true if there is no override.
     pub fn is_empty(&self) -> bool {
-        self.standby.is_empty() && self.disabled.is_empty() && self.restarting.is_empty()
+        self.standby.is_empty() && self.disabled.is_empty() && self.restarting.is_empty() && self.duplicates.is_empty()
     }
 
     /// Returns the user who disabled a resource, or `None` if it is enabled.
@@ -113,6 +116,7 @@ impl Record {
         self.overrides.standby.retain(|node, _| nodes.contains_key(node));
         self.overrides.disabled.retain(|name, _| names.contains(name.as_str()));
         self.overrides.restarting.retain(|id| model.resource(id).is_some());
+        self.overrides.duplicates.retain(|id, _| model.resource(id).is_some());
     }
 }
 

@@ -82,6 +82,15 @@ impl Record {
                 self.count(report, OpAction::Monitor, *code, message);
                 self.set_state(resource, node, ResourceState::Failed);
             }
+            ReportKind::ActionFailed { action, code, message } => {
+                self.count(report, *action, *code, message);
+                self.set_state(resource, node, ResourceState::Failed);
+            }
+            ReportKind::Unexpected { response } => {
+                if let Some(message) = self.note_unexpected(resource, node, *response) {
+                    self.count(report, OpAction::Probe, None, &message);
+                }
+            }
         }
     }
 

@@ -1,8 +1,10 @@
-//! `on_fail`, `migration_threshold` and `failure_timeout` of ha.cf, for all resources or for one, and the same in crm syntax.
+//! `on_fail`, `migration_threshold` and `failure_timeout` of ha.cf, for all resources or for one.
+
+pub(crate) mod crm;
 
 use crate::lex::{Word, boolean, place, whole};
 use crate::report::{Report, error, warning};
-use crate::{Rules, span};
+use crate::span;
 use alloc::borrow::ToOwned;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -10,7 +12,6 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
-use hearth_placement::{OnFail as Written, Role};
 use hearth_types::{Failing, FailurePolicy, GroupSpec, OnFail, ResourceId, ResourceSpec, plain_name};
 
 /// More failures than anybody counts.
@@ -79,17 +80,16 @@ pub(crate) fn line(name: &Word<'_>, values: &[Word<'_>], report: &mut Report) ->
     Some(Line { says, of })
 }
 
-/// What all lines say together, and resources.crm of what it names.
+/// Combines the lines of ha.cf with `named`, the settings from resources.crm.
 pub(crate) fn policy(
     lines: &[Line],
     groups: &[GroupSpec],
-    rules: &Rules,
+    mut named: BTreeMap<ResourceId, Failing>,
     has_device: bool,
     text: &str,
     report: &mut Report,
 ) -> FailurePolicy {
     let resources = || groups.iter().flat_map(|group| &group.resources);
-    let mut named = by_rules(rules, groups);
     let (mut usual, mut seen) = (Failing::default(), BTreeMap::new());
     for Line { says, of } in lines {
         let Some((name, span)) = of else {
@@ -116,8 +116,9 @@ pub(crate) fn policy(
         }
     }
     if !has_device {
-        let written = named.values_mut().chain([&mut usual]).filter(|written| written.on_fail == Some(OnFail::Fence));
-        if written.map(|written| written.on_fail = Some(OnFail::Standby)).count() > 0 {
+        let all = named.values_mut().chain([&mut usual]).flat_map(|it| [&mut it.on_fail, &mut it.on_start_fail]);
+        let fencing = all.filter(|response| **response == Some(OnFail::Fence));
+        if fencing.map(|response| *response = Some(OnFail::Standby)).count() > 0 {
             let title = "`on_fail fence` without a fence device is read as `standby`";
             report.push(warning("no-device", None, title).help("configure one with `stonith_host`"));
         }
@@ -129,51 +130,4 @@ pub(crate) fn policy(
 pub(crate) fn is_called(resource: &ResourceSpec, name: &str) -> bool {
     let id = resource.id.as_str();
     id == name || id.split("::").next() == Some(name) || (resource.is_copy() && plain_name(id).0 == name)
-}
-
-/// What resources.crm says of its own. How many failures are too many follows from its scores.
-fn by_rules(rules: &Rules, groups: &[GroupSpec]) -> BTreeMap<ResourceId, Failing> {
-    let mut named = BTreeMap::new();
-    if rules.is_empty() {
-        return named;
-    }
-    let model = rules.model();
-    let of_members: BTreeMap<&str, [Failing; 2]> = model
-        .primitives()
-        .map(|(unit, member)| {
-            let timeout = unit.meta_of(member, &model.defaults).failure_timeout;
-            let in_role = |is_promoted: bool| {
-                let fits = |operation: &&hearth_placement::Operation| {
-                    operation.action == "monitor"
-                        && (operation.role == Some(Role::Promoted)) == is_promoted
-                        && operation.on_fail.is_some()
-                };
-                let own = member.operations.iter().find(fits).and_then(|operation| operation.on_fail);
-                let on_fail = own.or(model.operations.on_fail).map(as_ours);
-                // By default the answer is that of Pacemaker: restart, and its own count.
-                Failing { on_fail: on_fail.or(Some(OnFail::Restart)), threshold: None, timeout }
-            };
-            (member.id.text.as_str(), [in_role(false), in_role(true)])
-        })
-        .collect();
-    for resource in groups.iter().flat_map(|group| &group.resources) {
-        let id = resource.id.as_str();
-        let (name, is_right) = if resource.is_copy() { plain_name(id) } else { (id, false) };
-        if let Some(own) = of_members.get(name) {
-            named.insert(resource.id.clone(), own[usize::from(is_right)]);
-        }
-    }
-    named
-}
-
-fn as_ours(written: Written) -> OnFail {
-    match written {
-        // Who has failed as the promoted one is demoted, and promoted again: that is what a restart of the role is.
-        Written::Restart | Written::Demote => OnFail::Restart,
-        Written::Ignore => OnFail::Ignore,
-        Written::Block => OnFail::Block,
-        Written::Stop => OnFail::Stop,
-        Written::Standby => OnFail::Standby,
-        Written::Fence => OnFail::Fence,
-    }
 }

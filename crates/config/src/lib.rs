@@ -92,7 +92,8 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     stateless::declare_by_meta(&mut groups, rules.model(), &mut devices);
     let has_device = file.cluster.fencing.is_configured();
     let text = sources.ha_cf.as_deref().unwrap_or("");
-    let failing = failing::policy(&file.failing, &groups, &rules, has_device, text, &mut main);
+    let from_crm = failing::crm::settings(rules.model(), &groups, &mut devices);
+    let failing = failing::policy(&file.failing, &groups, from_crm, has_device, text, &mut main);
     if sources.ha_cf.is_some() {
         pings::check(&mut file, &groups, environment, &mut main);
     }

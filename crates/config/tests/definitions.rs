@@ -58,7 +58,7 @@ fn what_is_not_used_lets_the_daemon_start_and_blocks_changes() {
         (format!("{DEVICE}\nclone pdus pdu meta target-role=Stopped"), "`target-role=` is not supported"),
         (format!("{DEVICE} op monitor interval=60 \\\n  location l pdu -inf: beta"), "has no value"),
         (format!("{DEVICE} username=“admin”"), "typographic quote"),
-        (format!("{WEB} meta multiple-active=block"), "`multiple-active=block` is not supported"),
+        (format!("{WEB} meta critical=false"), "`critical=false` is not supported"),
     ] {
         let parsed = read(&text);
         let is_named = |it: &Complaint| it.blocks_changes() && it.title.contains(cause);

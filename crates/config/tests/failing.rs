@@ -4,7 +4,7 @@ mod machine;
 
 use crate::machine::Machine;
 use hearth_config::{Level, Parsed, Sources, parse};
-use hearth_types::{Failing, OnFail};
+use hearth_types::{Failing, OnFail, OpAction};
 use std::time::Duration;
 
 fn read(ha_cf: &str, crm: Option<&str>) -> Parsed {
@@ -35,10 +35,10 @@ fn one_resource_may_be_treated_in_another_way_than_all() {
     let minutes = |count: u64| Some(Duration::from_secs(60 * count));
     assert_eq!(
         of(&parsed, "systemd:nginx"),
-        Failing { on_fail: Some(OnFail::Stop), threshold: Some(1), timeout: minutes(10) }
+        Failing { on_fail: Some(OnFail::Stop), threshold: Some(1), timeout: minutes(10), ..Failing::default() }
     );
     let redis = of(&parsed, "ocf:heartbeat:redis::config=/a");
-    assert_eq!(redis, Failing { on_fail: Some(OnFail::Ignore), threshold: Some(0), timeout: None });
+    assert_eq!(redis, Failing { on_fail: Some(OnFail::Ignore), threshold: Some(0), ..Failing::default() });
     assert_eq!(of(&parsed, "check::192.0.2.9:80").timeout, Some(Duration::ZERO));
     assert_eq!(parsed.config.expect("a value").cluster.timing.failure_timeout, minutes(60));
 }
@@ -103,4 +103,47 @@ fn a_fence_device_gets_the_written_timeout_or_else_enough_time() {
     assert_eq!(times("\ntimeout fence 20", None, Some(160)), [20, 20, 40]);
     assert_eq!(times("", Some("property stonith-timeout=7s\n"), Some(160)), [7, 7, 14]);
     assert_eq!(times("\nmax_outage 50s", None, Some(160)), [20, 20, 40]);
+}
+
+#[test]
+fn each_action_has_its_own_response_and_invalid_ones_fall_back_to_the_default() {
+    use OnFail::{Block, Demote, Fence, Ignore, Restart, Standby, Stop};
+    for (operations, expected) in [
+        ("", [Restart, Fence, Restart, Restart]),
+        (
+            "op start on-fail=ignore op stop on-fail=block op promote on-fail=demote op demote on-fail=stop",
+            [Ignore, Block, Demote, Stop],
+        ),
+        ("op monitor interval=5 role=Promoted on-fail=block", [Restart, Fence, Restart, Block]),
+        ("op monitor interval=5 role=Promoted on-fail=ignore", [Restart, Fence, Restart, Restart]),
+        ("\nop_defaults on-fail=block", [Block; 4]),
+        ("\nop_defaults on-fail=standby", [Standby, Fence, Standby, Standby]),
+        ("\nop_defaults on-fail=demote", [Restart, Fence, Demote, Restart]),
+    ] {
+        let parsed = read("", Some(&format!("primitive cache redis {operations}\nms caches cache\n")));
+        let failing = parsed.config.unwrap().failing;
+        let of = |id: &str| [OpAction::Start, OpAction::Stop].map(|action| failing.response(&id.into(), action));
+        assert_eq!([of("cache@alpha"), of("cache:promoted")].concat(), expected, "{operations}");
+    }
+    let parsed = read("", Some("primitive cache redis op stop on-fail=standby"));
+    assert!(parsed.complaints.iter().any(|it| it.title.contains("on-fail of its stop has no effect")));
+}
+
+/// Harm: two nodes mount one file system, answer for one address, or are both promoted.
+#[test]
+fn a_failed_stop_is_never_ignored_for_what_must_have_one_owner() {
+    for (text, id, action) in [
+        ("primitive x IPaddr2 params ip=10.0.0.77 cidr_netmask=24 nic=eth0 OP", "x", "stop"),
+        ("primitive x Filesystem params device=/dev/sdc1 directory=/srv/x fstype=ext4 OP", "x", "stop"),
+        ("primitive x redis OP\nms xs x", "x:promoted", "demote"),
+    ] {
+        for (option, is_refused) in
+            [(&*format!("op {action} on-fail=ignore"), true), ("\nop_defaults on-fail=ignore", false)]
+        {
+            let parsed = read("", Some(&text.replace("OP", option)));
+            let complaint = parsed.complaints.iter().find(|it| it.title.contains("cannot be ignored"));
+            assert_eq!(complaint.map(|it| it.blocks_changes()), Some(is_refused), "{text}: {:#?}", parsed.complaints);
+            assert_ne!(of(&parsed, id).on_stop_fail, Some(OnFail::Ignore), "{text}");
+        }
+    }
 }

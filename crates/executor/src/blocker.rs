@@ -108,6 +108,12 @@ impl Executor {
 
     fn stop_blocker(&self, it: &Local, survey: &Survey) -> Option<Wait> {
         let holds_up = |other: &Local, mandatory: bool| {
+            if other.ends_with_instance
+                && other.op.is_none()
+                && self.copy_of_role(other).is_some_and(|copy| copy.spec.id == it.spec.id)
+            {
+                return false;
+            }
             let intent = self.intent(other, survey);
             let is_starting = other.doing(OpAction::Start) && (mandatory || intent != Intent::Run);
             // `on_fail block` protects only the failed member, not the rest of its group.

@@ -1,11 +1,12 @@
-//! What people want to follow when something fails while it runs (`on_fail`).
+//! Tracks the failures on this node to which an `on-fail` response applies.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
-use hearth_cib::{Record, ReportKind};
+use hearth_cib::{OVERRIDES_FROM, Record, ReportKind};
 use hearth_types::{FailurePolicy, OnFail, OpAction, ResourceId, Timestamp};
 
-use crate::local::Local;
+use crate::local::{Local, Running};
 use crate::outbox::admitted;
 use crate::{Executor, ExecutorOutput, LocalState, OpenFailure};
 
@@ -29,11 +30,22 @@ impl Executor {
         if self.resources.get(id).is_some_and(waits) { LocalState::Failed } else { self.local_state(id) }
     }
 
-    /// Whether it failed here, and nobody has cleared that.
-    fn has_failed(&self, id: &ResourceId) -> bool {
-        let count = self.record.as_ref().map_or(0, |record| record.failure_count(id, &self.local, OpAction::Monitor));
-        let is_told = |what: &ReportKind| matches!(what, ReportKind::MonitorFailed { .. });
-        count > 0 || self.failed_before.contains_key(id) || self.outbox.any(id, is_told)
+    /// Returns true if an action has failed on this node, and the failure has not been cleared.
+    pub(crate) fn has_failed(&self, id: &ResourceId, action: OpAction) -> bool {
+        self.record.as_ref().is_some_and(|record| record.failure_count(id, &self.local, action) > 0)
+            || self.failed_before.get(id).is_some_and(|failure| failure.action() == action)
+            || self.outbox.any(id, |report| failure_in(report, action).is_some())
+    }
+
+    /// Returns true if an action has failed and has this response.
+    pub(crate) fn has_failed_with(&self, id: &ResourceId, action: OpAction, response: OnFail) -> bool {
+        self.failing.response(id, action) == response && self.has_failed(id, action)
+    }
+
+    /// Reports a failed start or stop without giving the resource up. Returns false if that is not possible.
+    pub(crate) fn report_failure(&mut self, op: &Running, code: Option<i32>, message: String) -> bool {
+        self.record.as_ref().is_some_and(|record| record.wire_version >= OVERRIDES_FROM)
+            && self.outbox.push(&op.spec.id, op.upto, ReportKind::ActionFailed { action: op.action, code, message })
     }
 
     /// The record forgets the failures of a node that joins anew. Those that wait for people are told again: a restart of this
@@ -52,9 +64,16 @@ impl Executor {
         let told = |id: &ResourceId| self.resources.contains_key(id) && !runs_elsewhere(id);
         let (told, over): (Vec<_>, Vec<_>) = self.failed_before.clone().into_iter().partition(|(id, _)| told(id));
         self.failed_before.clear();
-        for (id, OpenFailure { code, message }) in told {
-            if self.failing.on_fail(&id).waits_for_people() {
-                self.outbox.push(&id, upto, ReportKind::MonitorFailed { code, message });
+        for (id, failure) in told {
+            let action = failure.action();
+            let OpenFailure { is_start, code, message } = failure;
+            let report = match is_start {
+                false => ReportKind::MonitorFailed { code, message },
+                true if record.wire_version >= OVERRIDES_FROM => ReportKind::ActionFailed { action, code, message },
+                true => continue,
+            };
+            if self.failing.response(&id, action).waits_for_people() {
+                self.outbox.push(&id, upto, report);
             }
         }
         over.iter().for_each(|(id, _)| self.touch(id));
@@ -83,8 +102,8 @@ impl Executor {
     pub(crate) fn tell_failures(&mut self, ids: &[ResourceId], out: &mut Vec<ExecutorOutput>) {
         let mut news = false;
         for id in ids.iter().chain(&self.gone) {
-            let waits = self.resources.contains_key(id) && self.failing.on_fail(id).waits_for_people();
-            let open = if waits { self.open_failure(id) } else { None };
+            let mut holding = self.failing.holding(id).filter(|_| self.resources.contains_key(id));
+            let open = holding.find_map(|(action, _)| self.open_failure(id, action));
             if self.open.get(id) != open.as_ref() {
                 news = true;
                 match open {
@@ -98,33 +117,38 @@ impl Executor {
         }
     }
 
-    pub(crate) fn open_failure(&self, id: &ResourceId) -> Option<OpenFailure> {
-        let key = (id.clone(), self.local.clone(), OpAction::Monitor);
+    /// Returns the uncleared failure of a start or monitor.
+    pub(crate) fn open_failure(&self, id: &ResourceId, action: OpAction) -> Option<OpenFailure> {
+        let open =
+            |code, message: &str| OpenFailure { is_start: action == OpAction::Start, code, message: message.into() };
+        let key = (id.clone(), self.local.clone(), action);
         if let Some(known) = self.record.as_ref().and_then(|record| record.failures.get(&key)) {
-            return Some(OpenFailure { code: known.code, message: known.message.clone() });
+            return Some(open(known.code, &known.message));
         }
-        let told = self.outbox.newest(id).and_then(|report| match &report.what {
-            ReportKind::MonitorFailed { code, message } => Some(OpenFailure { code: *code, message: message.clone() }),
-            _ => None,
-        });
-        // What was told before that, and is not in the record yet, stays as it is known.
-        let known = || self.open.get(id).filter(|_| self.has_failed(id)).cloned();
-        told.or_else(|| self.failed_before.get(id).cloned()).or_else(known)
+        let reported = self.outbox.newest(id).and_then(|report| failure_in(&report.what, action));
+        // A failure that was reported before the newest report, and is not agreed yet, stays as it is known.
+        let mut known = [&self.failed_before, &self.open].into_iter().filter_map(|failures| failures.get(id));
+        let known = known.find(|failure| failure.action() == action && self.has_failed(id, action));
+        reported.map(|(code, message)| open(code, message)).or_else(|| known.cloned())
     }
 
-    /// Whether no hand touches it: people want to see it as it is.
+    /// Returns true if `on-fail=block` forbids every operation after a failed start or monitor.
     pub(crate) fn is_left_alone(&self, id: &ResourceId) -> bool {
-        self.failing.on_fail(id) == OnFail::Block && self.has_failed(id)
+        self.failing.holding(id).any(|(action, response)| response == OnFail::Block && self.has_failed(id, action))
     }
 
-    /// The failure for which it is not started again: its own, or that of the check behind it.
+    /// The failure for which it is not started again: its own, that of its promoted role, or that of the check behind it.
     pub(crate) fn halted_by(&self, id: &ResourceId, it: &Local) -> Option<ResourceId> {
         if !self.failing.has(OnFail::Stop) {
             return None;
         }
-        let halts = |id: &ResourceId| self.failing.on_fail(id) == OnFail::Stop && self.has_failed(id);
-        if halts(id) {
-            return Some(id.clone());
+        let halts = |id: &ResourceId| {
+            let actions = [OpAction::Monitor, OpAction::Start, OpAction::Stop];
+            actions.into_iter().any(|action| self.has_failed_with(id, action, OnFail::Stop))
+        };
+        let roles = self.roles_of(it).filter(|_| !it.spec.is_right()).map(|role| &role.spec.id);
+        if let Some(failed) = core::iter::once(id).chain(roles).find(|id| halts(id)) {
+            return Some(failed.clone());
         }
         let behind = |other: &&Local| other.in_model && other.position > it.position;
         let mut others: Vec<&Local> =
@@ -134,4 +158,22 @@ impl Executor {
         let mut checks = others.into_iter().skip(services).take_while(|other| other.spec.is_check());
         checks.find(|check| halts(&check.spec.id)).map(|check| check.spec.id.clone()).filter(|_| !it.is_address())
     }
+}
+
+impl OpenFailure {
+    fn action(&self) -> OpAction {
+        if self.is_start { OpAction::Start } else { OpAction::Monitor }
+    }
+}
+
+/// Returns the exit code and message if a report is that of a failed `action`.
+fn failure_in(report: &ReportKind, action: OpAction) -> Option<(Option<i32>, &str)> {
+    let (failed, code, message) = match report {
+        ReportKind::MonitorFailed { code, message } => (OpAction::Monitor, code, message),
+        ReportKind::StartFailed { code, message } => (OpAction::Start, code, message),
+        ReportKind::StopFailed { code, message } => (OpAction::Stop, code, message),
+        ReportKind::ActionFailed { action, code, message } => (*action, code, message),
+        _ => return None,
+    };
+    (failed == action).then_some((*code, message))
 }

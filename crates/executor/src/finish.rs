@@ -4,13 +4,12 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::time::Duration;
-use hearth_cib::{FORGETS_FROM, ReportKind};
-use hearth_types::{FailureScope, OnFail, OnStopFail, OpAction, OpOutcome, OpResult, ResourceId, Timestamp};
+use hearth_cib::ReportKind;
+use hearth_types::{OnFail, OpAction, OpOutcome, OpResult, ResourceId, Timestamp};
 
 use crate::changes::same_thing;
 use crate::executor::note;
-use crate::failing::FENCED_WITHIN;
-use crate::local::{EARLY_PERIOD, REPAIR_PERIOD, RESTART_PERIOD, Running, SOON, STOP_RETRY, State, URGENT_RETRY, Why};
+use crate::local::{EARLY_PERIOD, REPAIR_PERIOD, Running, SOON, State, Why};
 use crate::tell::along_with_others;
 use crate::{AddressChange, Executor, ExecutorOutput, NoteKind};
 
@@ -29,15 +28,23 @@ impl Executor {
             OpAction::Probe if result.outcome == OpOutcome::Ok && self.predecessor(&op.spec).is_some() => {
                 self.probed(now, &id, &op, OpOutcome::NotRunning, out);
             }
-            OpAction::Probe => self.probed(now, &id, &op, result.outcome, out),
-            OpAction::Start => self.start_ended(now, &id, &op, &result, out),
+            OpAction::Probe => {
+                if result.outcome == OpOutcome::Ok {
+                    self.note_sighting(now, &id);
+                }
+                self.probed(now, &id, &op, result.outcome, out);
+            }
+            OpAction::Start => {
+                self.start_ended(now, &id, &op, &result, out);
+                self.fail_copy_of_role(&id, op.action, &result.outcome);
+            }
             OpAction::Stop => {
                 self.touch_successor(&op.spec);
                 self.stop_ended(now, &id, &op, &result, out);
             }
             OpAction::Monitor => {
                 self.monitored(now, &id, &op, result.outcome.clone(), out);
-                self.fail_copy_of_role(&id, &result.outcome);
+                self.fail_copy_of_role(&id, op.action, &result.outcome);
             }
             OpAction::Reload => self.reload_ended(now, &id, &op, &result, out),
             // The driver's recurring monitor continues through a notification.
@@ -213,89 +220,39 @@ impl Executor {
                 self.outbox.push(id, op.upto, ReportKind::MonitorFailed { code, message });
             }
         } else {
-            note(out, NoteKind::StartFailed, Some(id), &format!("start failed after {took} ms: {message}"));
-            it.state = State::Dirty(Why::StartFailed { code, message });
+            self.start_failed(now, op, took, (code, message), out);
         }
     }
 
-    fn stop_ended(
+    /// Applies the `on-fail` response to a failed start or promotion that ran for `took` milliseconds.
+    fn start_failed(
         &mut self,
         now: Timestamp,
-        id: &ResourceId,
         op: &Running,
-        result: &OpResult,
+        took: u128,
+        (code, message): (Option<i32>, String),
         out: &mut Vec<ExecutorOutput>,
     ) {
-        let (kept, on_fail) = (self.kept, self.failing.on_fail(id));
-        let forced_counts = self.record.as_ref().is_some_and(|record| record.wire_version >= FORGETS_FROM);
-        // Also after `hearth clear`, if that came too early: the machine is turned off only for what the record shows.
-        let is_news = self.record.as_ref().is_some_and(|record| self.knows_no_failed_stop(record, id));
-        let code = self.open_failure(id).and_then(|failure| failure.code);
-        let pause = match on_fail {
-            OnFail::Fence => FENCED_WITHIN,
-            // A restart in place would fail again, so the planner gets time to move it.
-            _ if op.spec.failure_scope(code) != FailureScope::Instance => RESTART_PERIOD,
-            _ => Duration::ZERO,
+        let id = &op.spec.id;
+        let response = self.failing.response(id, OpAction::Start);
+        note(
+            out,
+            NoteKind::StartFailed,
+            Some(id),
+            &format!("start failed after {took} ms: {message}{}", mention(response)),
+        );
+        let is_reported = match response {
+            OnFail::Block => self.report_failure(op, code, message.clone()),
+            // After a second failure the node has evidently not been fenced, so the resource moves.
+            OnFail::Fence => !self.has_failed(id, OpAction::Start) && self.report_failure(op, code, message.clone()),
+            OnFail::Restart | OnFail::Demote | OnFail::Ignore | OnFail::Stop | OnFail::Standby => false,
         };
         let Some(it) = self.resources.get_mut(id) else { return };
-        let took = result.took.as_millis();
-        if let Some((code, message)) = failure_of(&result.outcome) {
-            let cancelled = result.outcome == OpOutcome::Cancelled;
-            it.stop_retry_at = match (cancelled, it.is_address() && !kept) {
-                (true, _) => now + SOON,
-                (_, true) => now + URGENT_RETRY,
-                _ => now + STOP_RETRY,
-            };
-            if !matches!(it.state, State::Dirty(_)) {
-                it.state = State::Dirty(Why::Failed);
-            }
-            if cancelled {
-                return;
-            }
-            // R-TAKE-8: only what owns nothing may be given up on.
-            let ignored = op.spec.owns.is_empty() && op.spec.on_stop_fail == OnStopFail::Ignore;
-            let way_out = match ignored {
-                true => String::new(),
-                false => {
-                    format!(". Hearth tries again; if that does not help, stop it yourself, then `hearth clear {id}`")
-                }
-            };
-            let text = format!("stop failed after {took} ms: {}{way_out}", message.trim_end_matches('.'));
-            note(out, NoteKind::StopFailed, Some(id), &text);
-            if !it.trouble_reported || ignored || is_news {
-                it.trouble_reported = true;
-                self.outbox.push(id, op.upto, ReportKind::StopFailed { code, message });
-            }
-            if !ignored {
-                return;
-            }
+        if response == OnFail::Ignore {
+            (it.state, it.restarting, it.left_off) = (State::Running, false, false);
+            it.monitor_at = it.first_monitor(id, now);
         } else {
-            match &result.remark {
-                None => note(out, NoteKind::Stopped, Some(id), &format!("stopped in {took} ms")),
-                Some(how) => {
-                    let text = format!("stopped by force in {took} ms: {how}");
-                    note(out, NoteKind::StopForced, Some(id), &text);
-                    if forced_counts {
-                        self.outbox.push(id, op.upto, ReportKind::StopForced { message: how.clone() });
-                    }
-                }
-            }
-        }
-        let before = core::mem::replace(&mut it.state, State::Stopped);
-        // Whoever else could have taken it while nothing vouched for us may have it (R-MEM-7).
-        it.wire_owed |= it.is_address() && (!kept || it.withdrawn);
-        it.set_stopped();
-        it.retry_at = now;
-        it.swept = op.upto;
-        match before {
-            State::Dirty(Why::StartFailed { code, message }) => {
-                it.spent = it.spent.max(op.upto);
-                self.outbox.push(id, op.upto, ReportKind::StartFailed { code, message });
-            }
-            State::Dirty(Why::Failed) => {
-                it.retry_at = it.started_at.map_or(now, |at| now.max(at + RESTART_PERIOD)) + pause
-            }
-            _ => {}
+            it.state = State::Dirty(if is_reported { Why::Failed } else { Why::StartFailed { code, message } });
         }
     }
 
@@ -356,13 +313,14 @@ impl Executor {
                 it.retry_at = it.repaired_at.map_or(now, |at| now.max(at + REPAIR_PERIOD));
             }
         }
-        let then = match on_fail {
-            OnFail::Restart => String::new(),
-            other => format!(" (on_fail {other})"),
-        };
-        note(out, NoteKind::MonitorFailed, Some(id), &format!("monitor failed: {message}{then}"));
+        note(out, NoteKind::MonitorFailed, Some(id), &format!("monitor failed: {message}{}", mention(on_fail)));
         self.outbox.push(id, op.upto, ReportKind::MonitorFailed { code, message });
     }
+}
+
+/// Returns a suffix for a message that names a response other than the default.
+fn mention(response: OnFail) -> String {
+    if response == OnFail::Restart { String::new() } else { format!(" (on_fail {response})") }
 }
 
 /// What went wrong with a start or stop; none: nothing.

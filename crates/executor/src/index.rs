@@ -196,7 +196,9 @@ impl Executor {
     /// touched. False: it is to be taken as a new one.
     pub(crate) fn follow(&mut self, record: &Record) -> bool {
         let Some(old) = self.record.take_if(|old| {
-            let same = old.maintenance == record.maintenance && old.voters == record.voters;
+            let same = old.maintenance == record.maintenance
+                && old.voters == record.voters
+                && old.overrides.duplicates == record.overrides.duplicates;
             self.index.facts.is_some() && old.model.is_copy(&record.model) && same
         }) else {
             return false;

@@ -82,9 +82,12 @@ pub struct StartedResource {
     pub position: usize,
 }
 
-/// A failure that waits for people (`on_fail block` and `stop`), for the next daemon.
+/// A failure that waits for an operator (`on_fail block` and `stop`), for the next daemon.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OpenFailure {
+    /// A start has failed, and not a monitor.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_start: bool,
     /// Exit code of the agent.
     pub code: Option<i32>,
     /// In its own words.

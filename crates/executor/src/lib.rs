@@ -23,6 +23,7 @@ mod changes;
 mod checks;
 mod copies;
 mod definitions;
+mod duplicates;
 mod executor;
 mod failing;
 mod finish;
@@ -37,6 +38,7 @@ mod remote;
 mod roles;
 mod settle;
 mod started;
+mod stops;
 mod survey;
 #[cfg(test)]
 mod table;

@@ -9,6 +9,7 @@ use hearth_types::{AssignmentId, GroupId, OpAction, OpId, ResourceId, ResourceSp
 use serde::{Deserialize, Serialize};
 
 use crate::copies::Word;
+use crate::duplicates::Sighting;
 use crate::survey::Effect;
 use crate::{AddressChange, LocalState};
 
@@ -146,6 +147,12 @@ pub(crate) struct Local {
     /// It was restarted under a dependent on a node that did not respond, so its start is not reported yet.
     #[serde(default, skip_serializing_if = "is_default")]
     pub withholds_start: bool,
+    /// The demotion of this role has failed, so a stop of its clone instance ends the role.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ends_with_instance: bool,
+    /// It was found running although Hearth did not start it, and `multiple-active` is set.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sighting: Option<Sighting>,
 }
 
 /// Returns true for a value that need not be stored.
@@ -195,6 +202,8 @@ impl Local {
             is_stalled: false,
             reload_failed: false,
             withholds_start: false,
+            ends_with_instance: false,
+            sighting: None,
         }
     }
 
@@ -238,7 +247,7 @@ impl Local {
         self.trouble_reported = false;
         self.stop_retry_at = Timestamp::ZERO;
         self.repairs = 0;
-        self.reload_failed = false;
+        (self.reload_failed, self.ends_with_instance) = (false, false);
         self.monitor_at = None;
         self.monitors_due.clear();
         self.announce_at = None;

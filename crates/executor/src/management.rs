@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::vec::Vec;
 use hearth_cib::ReportKind;
 use hearth_graph::Management;
-use hearth_types::{OnFail, OpAction, OpOutcome, ResourceId};
+use hearth_types::{MultipleActive, OnFail, OpAction, OpOutcome, ResourceId};
 
 use crate::executor::note;
 use crate::finish::failure_of;
@@ -12,15 +12,21 @@ use crate::local::{Local, Running, State};
 use crate::{Executor, ExecutorOutput, NoteKind};
 
 impl Executor {
-    /// Returns the management mode that resources.crm and this node's attributes give a resource.
+    /// Returns the management mode that resources.crm, this node's attributes and `multiple-active=block` give a resource.
     pub(crate) fn management(&self, it: &Local) -> Management {
-        if self.node_in_maintenance { Management::Maintenance } else { self.graph.management(&it.spec) }
+        let overrides = self.record.as_ref().map(|record| &record.overrides);
+        let is_blocked = overrides.is_some_and(|all| all.duplicates_of(&it.spec.id, MultipleActive::Block).is_some());
+        match self.graph.management(&it.spec) {
+            _ if self.node_in_maintenance => Management::Maintenance,
+            Management::Managed if is_blocked => Management::Unmanaged,
+            configured => configured,
+        }
     }
 
     /// Returns true if nothing may be done to a resource while this node holds its lease.
     pub(crate) fn is_hands_off(&self, it: &Local, wanted: bool) -> bool {
         let by_command = || self.is_paused_by_command(it, wanted) || (wanted && self.is_left_alone(&it.spec.id));
-        (it.can_rest() && by_command()) || self.is_unmanaged(it, wanted)
+        (it.can_rest() && by_command()) || self.is_unmanaged(it, wanted) || (!wanted && self.may_be_blocked(it))
     }
 
     /// Returns true for a service that was found at a first start, before it can be assigned to this node.
@@ -80,7 +86,7 @@ impl Executor {
     ) {
         let wanted = self.wanted(id);
         // The other policies would act on the recorded failure, at the latest when management resumes.
-        let counts = matches!(self.failing.on_fail(id), OnFail::Restart | OnFail::Ignore);
+        let counts = matches!(self.failing.on_fail(id), OnFail::Restart | OnFail::Demote | OnFail::Ignore);
         let Some(it) = self.resources.get_mut(id).filter(|it| it.state == State::Running) else { return };
         if op.cancelled || op.action != OpAction::Monitor || *outcome == OpOutcome::Cancelled {
             return;

@@ -31,7 +31,7 @@ impl Executor {
     pub(crate) fn look(&mut self, now: Timestamp, id: &ResourceId, survey: &Survey, out: &mut Vec<ExecutorOutput>) {
         let takes_part = self.kept && !self.stop_everything && !survey.probing;
         let is_probed = match survey.intent(id) {
-            Intent::Stop => !self.is_spare_role(id) && !self.is_unmonitored(id),
+            Intent::Stop => !self.is_spare_role(id) && !self.is_unmonitored(id) && !self.ignores_failed_stop(id),
             Intent::Rest => self.is_only_monitored(id),
             Intent::Run | Intent::Leave => false,
         };

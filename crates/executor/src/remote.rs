@@ -92,7 +92,7 @@ impl Executor {
         self.record.as_ref()?.states.get(&(id.clone(), self.local.clone())).copied()
     }
 
-    fn responds(&self, node: &NodeName) -> bool {
+    pub(crate) fn responds(&self, node: &NodeName) -> bool {
         self.peers.as_ref().is_none_or(|peers| peers.contains_key(node))
     }
 

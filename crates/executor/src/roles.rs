@@ -1,7 +1,7 @@
 //! The relation between a clone instance on this node and the rights to be promoted.
 
 use alloc::vec::Vec;
-use hearth_types::{OnFail, OpOutcome, ResourceId, copy_name, plain_name, promoted_name};
+use hearth_types::{OnFail, OpAction, OpOutcome, ResourceId, copy_name, plain_name, promoted_name};
 
 use crate::Executor;
 use crate::local::{Local, State, Why};
@@ -43,15 +43,24 @@ impl Executor {
         self.roles_of(it).min_by_key(rank).is_some_and(|best| best.spec.id != *id)
     }
 
-    /// Restarts a clone instance whose promoted role has failed, unless `on-fail=demote` asks for less.
-    pub(crate) fn fail_copy_of_role(&mut self, id: &ResourceId, outcome: &OpOutcome) {
-        let Some(role) = self.resources.get(id).filter(|it| it.state == State::Dirty(Why::Failed)) else { return };
-        let only_demotes = role.operations.recovers_by_demotion && *outcome != OpOutcome::NotRunning;
-        if only_demotes || self.failing.on_fail(id) != OnFail::Restart || self.graph.edges(&role.spec).is_none() {
-            return;
+    /// Stops a clone instance whose promotion or promoted monitor has failed, if `on-fail` asks for that.
+    pub(crate) fn fail_copy_of_role(&mut self, id: &ResourceId, action: OpAction, outcome: &OpOutcome) {
+        let has_failed = |it: &&Local| matches!(it.state, State::Dirty(Why::Failed | Why::StartFailed { .. }));
+        let Some(role) = self.resources.get(id).filter(has_failed) else { return };
+        let stops_instance = match self.failing.response(id, action) {
+            OnFail::Restart | OnFail::Stop => true,
+            OnFail::Demote => *outcome == OpOutcome::NotRunning,
+            OnFail::Ignore | OnFail::Block | OnFail::Standby | OnFail::Fence => false,
+        };
+        if stops_instance && self.graph.edges(&role.spec).is_some() {
+            self.fail_instance(id, |state| *state == State::Running);
         }
-        let copy = self.copy_of_role(role).map(|copy| copy.spec.id.clone());
-        if let Some(it) = copy.and_then(|id| self.resources.get_mut(&id)).filter(|it| it.state == State::Running) {
+    }
+
+    /// Marks the clone instance of a role as failed, so that it will be stopped, if `applies` holds for its state.
+    pub(crate) fn fail_instance(&mut self, role: &ResourceId, applies: impl Fn(&State) -> bool) {
+        let copy = self.resources.get(role).and_then(|role| self.copy_of_role(role)).map(|copy| copy.spec.id.clone());
+        if let Some(it) = copy.and_then(|id| self.resources.get_mut(&id)).filter(|it| applies(&it.state)) {
             it.state = State::Dirty(Why::Failed);
         }
     }

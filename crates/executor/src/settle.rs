@@ -109,7 +109,7 @@ impl Executor {
 
     fn stop(&mut self, now: Timestamp, id: &ResourceId, survey: &Survey, out: &mut Vec<ExecutorOutput>) {
         let Some(it) = self.resources.get(id) else { return };
-        if it.op.is_some() || !survey.must_stop(id) || it.stop_retry_at > now {
+        if it.op.is_some() || !survey.must_stop(id) || it.stop_retry_at > now || self.withholds_stop(it) {
             return;
         }
         if !self.is_urgent(id) && (survey.probing || self.blocker(it, Action::Stop, survey).is_some()) {

@@ -275,6 +275,8 @@ impl Machine {
                 ReportKind::StopFailed { .. } => "says stop failed".into(),
                 ReportKind::MonitorFailed { .. } => "says monitor failed".into(),
                 ReportKind::StopForced { .. } => "says stop forced".into(),
+                ReportKind::ActionFailed { action, .. } => alloc::format!("says {action} failed, and keeps it"),
+                ReportKind::Unexpected { .. } => "says unexpected".into(),
                 ReportKind::Sent => "says sent".into(),
                 ReportKind::Stale => "says stale".into(),
                 ReportKind::MigrationFailed { .. } => "says not sent".into(),

@@ -20,6 +20,7 @@ impl Executor {
         self.tell_waiting(now, ids, survey, out);
         self.announce(now, ids, survey, out);
         self.repeat_failures();
+        ids.iter().for_each(|id| self.report_sighting(now, id));
         self.report_states(ids, survey);
         self.tell_failures(ids, out);
         let Some(record) = &self.record else { return };

@@ -150,8 +150,9 @@ fn a_failed_promoted_instance_is_restarted_unless_on_fail_is_demote() {
     world.fail_monitor("disk:promoted");
     let restart = ["stop app", "stop disk:promoted", "stop disk@a", "start disk@a", "start disk:promoted", "start app"];
     assert_eq!(world.actions(A_WHILE), restart);
-    let demotes = "primitive disk Dummy op monitor interval=10 role=Promoted on-fail=demote";
-    let mut world = running(&groups, &format!("{demotes}\n{PROMOTABLE}"));
+    let mut world = running(&groups, PROMOTABLE);
+    let demotes = Failing { on_fail: Some(OnFail::Demote), ..Failing::default() };
+    world.handle(ExecutorInput::Failing(FailurePolicy::new(demotes, Default::default())));
     world.fail_monitor("disk:promoted");
     assert_eq!(world.actions(A_WHILE), ["stop app", "stop disk:promoted", "start disk:promoted", "start app"]);
 }

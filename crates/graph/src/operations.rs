@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::time::Duration;
-use hearth_placement::{Meta, OnFail, Operation as Written, Primitive, Role};
+use hearth_placement::{Meta, Operation as Written, Primitive, Role};
 use hearth_types::{OpAction, ResourceSpec};
 use serde::{Deserialize, Serialize};
 
@@ -33,8 +33,6 @@ pub struct Operations {
     others: Vec<(OpAction, Operation)>,
     /// Environment variables for every operation.
     variables: Vec<(String, String)>,
-    /// A failed monitor of the promoted role leads only to a demotion (`on-fail=demote`), not to a restart.
-    pub recovers_by_demotion: bool,
 }
 
 impl Operations {
@@ -72,12 +70,10 @@ impl Operations {
         };
         let others = names.into_iter().filter_map(other).collect();
         let variable = |(name, value): &(String, String)| (meta_variable(&name.replace('-', "_")), value.clone());
-        let on_fail = written.iter().find_map(|written| written.on_fail).or(defaults.on_fail);
         Operations {
             monitors: (!written.is_empty()).then_some(monitors),
             others,
             variables: meta.custom.iter().map(variable).collect(),
-            recovers_by_demotion: promoted && on_fail == Some(OnFail::Demote),
         }
     }
 

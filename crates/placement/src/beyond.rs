@@ -37,18 +37,15 @@ impl Model {
             }
         }
         for (unit, member) in self.primitives().filter(|(_, member)| member.agent.class != "stonith") {
-            let is_other = |operation: &&Operation| {
-                let written = (operation.action.as_str(), operation.on_fail);
-                !matches!(written, (_, None | Some(OnFail::Restart)) | ("monitor", _) | ("stop", Some(OnFail::Fence)))
-            };
-            if let Some(operation) = member.operations.iter().find(is_other) {
-                found.push(Beyond {
+            let is_promotable = unit.clone.is_some() && unit.meta(&self.defaults).promotable == Some(true);
+            found.extend(member.operations.iter().filter_map(|operation| {
+                Some(Beyond {
+                    help: misplaced_on_fail(operation, is_promotable)?,
                     at: member.id.at.clone(),
-                    title: format!("`{}`: on-fail of its {} is not in hearthd", member.id.text, operation.action),
-                    help: "after a failed start the next node is tried; after a failed stop the node is fenced, else it waits",
+                    title: format!("`{}`: the on-fail of its {} has no effect", member.id.text, operation.action),
                     is_refused: false,
-                });
-            }
+                })
+            }));
             let differ = |promoted: bool| {
                 let monitors = member.operations.iter().filter(|it| it.action == "monitor");
                 let mut policies =
@@ -94,5 +91,18 @@ impl Model {
                 is_refused: false,
             })
         })
+    }
+}
+
+/// Returns an explanation if an operation's `on-fail` does not apply to its action, so that the default is used.
+fn misplaced_on_fail(operation: &Operation, is_promotable: bool) -> Option<&'static str> {
+    match (operation.action.as_str(), operation.on_fail?) {
+        ("stop", OnFail::Stop | OnFail::Standby | OnFail::Demote) => {
+            Some("as in Pacemaker, a stop takes only fence, block, restart or ignore")
+        }
+        ("promote" | "monitor", OnFail::Demote) if is_promotable => None,
+        (_, OnFail::Demote) => Some("on-fail=demote applies to the promote and monitor of a promotable clone"),
+        ("start" | "stop" | "promote" | "demote" | "monitor", _) | (_, OnFail::Restart) => None,
+        _ => Some("on-fail applies to start, stop, promote, demote and monitor"),
     }
 }

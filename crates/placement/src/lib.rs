@@ -22,6 +22,7 @@ mod place;
 mod plan;
 mod present;
 mod read;
+mod recovery;
 mod report;
 mod rules;
 mod score;

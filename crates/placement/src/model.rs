@@ -1,6 +1,7 @@
 //! What a file says: resources, what is wished for them, and defaults. `None` means that it is not written.
 
 use crate::date::{Defaults, When};
+pub use crate::recovery::{MultipleActive, OnFail};
 use crate::score::Score;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -194,25 +195,6 @@ pub struct Operation {
     pub params: Pairs,
 }
 
-/// What a failed operation means.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum OnFail {
-    /// Start it again.
-    Restart,
-    /// Nothing.
-    Ignore,
-    /// No hand touches it any more.
-    Block,
-    /// It ends, and starts nowhere else.
-    Stop,
-    /// It is demoted, and may be promoted again.
-    Demote,
-    /// Its node gives everything away.
-    Standby,
-    /// Its node is fenced.
-    Fence,
-}
-
 /// What a resource is to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Target {
@@ -255,6 +237,8 @@ pub struct Meta {
     pub threshold: Option<Score>,
     /// `failure-timeout`.
     pub failure_timeout: Option<Duration>,
+    /// `multiple-active`.
+    pub multiple_active: Option<MultipleActive>,
     /// `allow-migrate`.
     pub migrates: Option<bool>,
     /// `stateless`.
@@ -290,6 +274,7 @@ impl Meta {
             stickiness: self.stickiness.or(below.stickiness),
             threshold: self.threshold.or(below.threshold),
             failure_timeout: self.failure_timeout.or(below.failure_timeout),
+            multiple_active: self.multiple_active.or(below.multiple_active),
             migrates: self.migrates.or(below.migrates),
             stateless: self.stateless.or(below.stateless),
             promotable: self.promotable.or(below.promotable),

@@ -126,7 +126,6 @@ fn an_option_that_is_not_obeyed_is_named_and_not_called_a_misspelling() {
         ("primitive a Dummy params $id-ref=shared", Level::Unsupported, "`$id-ref` is not supported"),
         ("primitive a lsb:mail params config=/etc/mail", Level::Note, "lsb resources take no parameters"),
         ("group g other params port=80", Level::Unsupported, "members do not inherit parameters"),
-        ("op_defaults on-fail=block", Level::Note, "applies to monitors only"),
         ("op_defaults interval=5s", Level::Unsupported, "`interval=5s` is not supported"),
         ("rsc_defaults rule defined rack priority=1", Level::Unsupported, "depend on a rule"),
         ("node n1 attributes standby=soon", Level::Error, "expected true or false"),

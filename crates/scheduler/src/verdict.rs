@@ -154,8 +154,17 @@ fn of_group(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -
     if record.failures.is_empty() && node.unservable.is_empty() && view.foreign.is_empty() {
         return None;
     }
-    if let Some(text) = waits_for_people(record, view, group, name) {
+    if let Some(text) =
+        waits_for_people(record, view, group, name).or_else(|| stopped_by_demotion(record, view, group, name))
+    {
         return wait(text).map(Obstacle::with_way_out);
+    }
+    // A move would end the failure before the node is fenced for it.
+    let awaits_fence = |it: &&ResourceSpec| {
+        record.failure_count(&it.id, name, OpAction::Start) > 0 && record.has_fatal_failure(&view.failing, &it.id, name)
+    };
+    if let Some(member) = group.resources.iter().find(awaits_fence) {
+        return wait(format!("could not start {}, and will be fenced for that (on_fail fence)", member.id));
     }
     let members = record.overrides.enabled_members(group);
     if let Some(text) = members.iter().find_map(|member| foreign::conflict(record, view, &member.id, name)) {
@@ -165,7 +174,8 @@ fn of_group(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -
         let of = move |member: &ResourceSpec| (member.id.clone(), name.clone(), action);
         members.iter().filter_map(move |member| Some((member, record.failures.get(&of(member))?)))
     };
-    if let Some((member, failure)) = failed(OpAction::Start).next() {
+    let bans = |(member, _): &(&ResourceSpec, &Failure)| record.is_banned_by_start(&view.failing, &member.id, name);
+    if let Some((member, failure)) = failed(OpAction::Start).find(bans) {
         return leave(Cause::StartFailed, format!("could not start {}{}", member.id, said(&failure.message)));
     }
     let mut unable = members.iter().filter(|member| node.unservable.contains(&member.id));
@@ -207,14 +217,27 @@ fn waits_for_people(record: &Record, view: &Alive, group: &GroupSpec, name: &Nod
     if view.failing.is_empty() || record.failures.is_empty() {
         return None;
     }
-    let held = group.resources.iter().filter(|member| view.failing.on_fail(&member.id).waits_for_people());
-    let mut failed = held.filter_map(|member| {
-        Some((member, record.failures.get(&(member.id.clone(), name.clone(), OpAction::Monitor))?))
-    });
-    let (member, failure) = failed.next()?;
-    let (id, on_fail) = (&member.id, view.failing.on_fail(&member.id));
+    let holding = |member: &ResourceSpec| record.holding_failure(&view.failing, &member.id, name);
+    let (id, (action, on_fail, failure)) = group.resources.iter().find_map(|it| Some((&it.id, holding(it)?)))?;
+    let fail = if action == OpAction::Start { "fail to start" } else { "fail" };
     let so = if on_fail == OnFail::Stop { "stays stopped" } else { "is left as it is" };
-    Some(format!("had {id} fail{}, which {so} (on_fail {on_fail}) until `hearth clear {id}`", said(&failure.message)))
+    Some(format!("had {id} {fail}{}, which {so} (on_fail {on_fail}) until `hearth clear {id}`", said(&failure.message)))
+}
+
+/// Returns the failed demotion after which a clone instance stays stopped (`on-fail=stop`).
+fn stopped_by_demotion(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -> Option<String> {
+    if !group.is_copy() {
+        return None;
+    }
+    let ((id, ..), failure) = record.failures.iter().find(|((id, node, action), _)| {
+        (node, *action) == (name, OpAction::Stop)
+            && view.failing.response(id, OpAction::Stop) == OnFail::Stop
+            && group
+                .resources
+                .iter()
+                .any(|it| !it.is_right() && it.primitive() == hearth_types::plain_name(id.as_str()).0)
+    })?;
+    Some(format!("could not demote it{}, so it stays stopped until `hearth clear {id}`", said(&failure.message)))
 }
 
 /// A failure there for which everything is to leave the node.
@@ -222,9 +245,9 @@ fn on_standby(record: &Record, view: &Alive, name: &NodeName) -> Option<String> 
     if !view.failing.has(OnFail::Standby) {
         return None;
     }
-    let mut there =
-        record.failures.iter().filter(|((_, node, action), _)| node == name && *action == OpAction::Monitor);
-    let ((id, ..), failure) = there.find(|((id, ..), _)| view.failing.on_fail(id) == OnFail::Standby)?;
+    let mut there = record.failures.iter().filter(|((_, node, _), _)| node == name);
+    let ((id, ..), failure) =
+        there.find(|((id, _, action), _)| view.failing.response(id, *action) == OnFail::Standby)?;
     Some(format!(
         "had {id} fail{} and is on standby for that (on_fail standby) until `hearth clear {id}`",
         said(&failure.message)

@@ -1,6 +1,6 @@
-//! What follows when a resource fails while it runs, as people wrote it.
+//! The configured responses to failures of resources.
 
-use crate::{ResourceId, ResourceKind, ResourceSpec, ScriptName};
+use crate::{OpAction, ResourceId, ResourceKind, ResourceSpec, ScriptName};
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use core::fmt;
@@ -36,27 +36,29 @@ impl ResourceSpec {
     }
 }
 
-/// What is done about it.
+/// The response to a failed operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OnFail {
-    /// It is started again in place, and elsewhere when that happens too often.
+    /// The resource is stopped and started again: elsewhere after a failed start or too many failed monitors.
     #[default]
     Restart,
-    /// Nothing; the failure is shown.
+    /// The failure is only reported.
     Ignore,
-    /// No hand touches it before the failure is cleared.
+    /// No further operation runs until the failure is cleared.
     Block,
-    /// It is stopped, and started again when the failure is cleared.
+    /// The resource is stopped, and started again when the failure is cleared.
     Stop,
-    /// Everything leaves its node for another one, until the failure is cleared.
+    /// All resources leave the node until the failure is cleared.
     Standby,
-    /// Its node is fenced.
+    /// The node is fenced.
     Fence,
+    /// A promoted instance is demoted, and keeps running.
+    Demote,
 }
 
 impl OnFail {
-    /// All of them.
+    /// The values of `on_fail` in ha.cf.
     pub const ALL: [OnFail; 6] =
         [OnFail::Restart, OnFail::Ignore, OnFail::Block, OnFail::Stop, OnFail::Standby, OnFail::Fence];
 
@@ -69,6 +71,7 @@ impl OnFail {
             OnFail::Stop => "stop",
             OnFail::Standby => "standby",
             OnFail::Fence => "fence",
+            OnFail::Demote => "demote",
         }
     }
 
@@ -84,11 +87,35 @@ impl fmt::Display for OnFail {
     }
 }
 
-/// What was written of one resource; what was not is as for all others.
+/// The response to a resource that is found running on several nodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MultipleActive {
+    /// Only the instances without an assignment are stopped.
+    #[default]
+    StopUnexpected,
+    /// All instances are stopped, and one is started again.
+    StopStart,
+    /// All instances are stopped until the failure is cleared.
+    StopOnly,
+    /// The resource is unmanaged until the failure is cleared.
+    Block,
+}
+
+/// The failure settings of one resource. A field that is `None` takes the setting for all resources.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failing {
-    /// What is done about it.
+    /// The response to a failed monitor.
     pub on_fail: Option<OnFail>,
+    /// The response to a failed start or promotion.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_start_fail: Option<OnFail>,
+    /// The response to a failed stop or demotion.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_stop_fail: Option<OnFail>,
+    /// The response to instances on several nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub multiple_active: Option<MultipleActive>,
     /// So many failures on a node make another one better; zero: no number does.
     pub threshold: Option<u32>,
     /// After so long without another one a failure counts no more; zero: it always does.
@@ -101,6 +128,9 @@ impl Failing {
     pub fn over(self, below: Failing) -> Failing {
         Failing {
             on_fail: self.on_fail.or(below.on_fail),
+            on_start_fail: self.on_start_fail.or(below.on_start_fail),
+            on_stop_fail: self.on_stop_fail.or(below.on_stop_fail),
+            multiple_active: self.multiple_active.or(below.multiple_active),
             threshold: self.threshold.or(below.threshold),
             timeout: self.timeout.or(below.timeout),
         }
@@ -130,13 +160,31 @@ impl FailurePolicy {
         self.named.get(id).map_or(self.usual, |own| own.over(self.usual))
     }
 
-    /// What is done when it fails.
+    /// Returns the response to a failed monitor.
     pub fn on_fail(&self, id: &ResourceId) -> OnFail {
-        self.of(id).on_fail.unwrap_or_default()
+        self.response(id, OpAction::Monitor)
     }
 
-    /// Whether that is done for any resource.
-    pub fn has(&self, on_fail: OnFail) -> bool {
-        [&self.usual].into_iter().chain(self.named.values()).any(|written| written.on_fail == Some(on_fail))
+    /// Returns the response to a failed action. For a promoted role, a start is the promotion and a stop is the demotion.
+    pub fn response(&self, id: &ResourceId, action: OpAction) -> OnFail {
+        match action {
+            OpAction::Monitor => self.of(id).on_fail.unwrap_or_default(),
+            OpAction::Start => self.of(id).on_start_fail.unwrap_or_default(),
+            OpAction::Stop => self.of(id).on_stop_fail.unwrap_or(OnFail::Fence),
+            _ => OnFail::Restart,
+        }
+    }
+
+    /// Returns the actions whose failure keeps a resource on its node until an operator clears it, each with its response.
+    /// A failed stop needs no such rule, because a resource that may be active never starts elsewhere.
+    pub fn holding(&self, id: &ResourceId) -> impl Iterator<Item = (OpAction, OnFail)> + use<> {
+        let responses = [OpAction::Monitor, OpAction::Start].map(|action| (action, self.response(id, action)));
+        responses.into_iter().filter(|(_, response)| response.waits_for_people())
+    }
+
+    /// Returns true if this response is configured for any action of any resource.
+    pub fn has(&self, response: OnFail) -> bool {
+        let mut all = [&self.usual].into_iter().chain(self.named.values());
+        all.any(|it| [it.on_fail, it.on_start_fail, it.on_stop_fail].contains(&Some(response)))
     }
 }

@@ -5,7 +5,7 @@ use crate::effects::refused;
 use crate::requests::{Goal, Requests, Wish};
 use hearth_cib::{Entry, MAINTENANCE_FROM, Maintenance, MaintenanceSubject, Record};
 use hearth_control::{MaintenanceView, Reply};
-use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId};
+use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId};
 use std::collections::BTreeSet;
 
 /// What somebody wants to be in maintenance, or not any more.
@@ -124,10 +124,7 @@ impl Cluster {
             )
         });
         let failing = &self.config.failing;
-        let waits = |id: &ResourceId| {
-            let count = record.failure_count(id, &self.local, OpAction::Monitor);
-            count > 0 && failing.on_fail(id).waits_for_people()
-        };
+        let waits = |id: &ResourceId| record.holding_failure(failing, id, &self.local).is_some();
         let has_failed = |group: &GroupSpec| group.resources.iter().any(|it| waits(&it.id));
         let failed =
             list(&|group| !failing.is_empty() && record.maintenance_of(&group.id).is_none() && has_failed(group));

@@ -1,9 +1,9 @@
-//! Explains resources that resources.crm or a node attribute withholds from Hearth.
+//! Explains resources that resources.crm, a node attribute or `multiple-active` withholds from Hearth.
 
 use crate::cluster::Cluster;
 use hearth_cib::Record;
 use hearth_graph::{MAINTENANCE_ATTRIBUTE, Management, vertex_name};
-use hearth_types::GroupSpec;
+use hearth_types::{GroupSpec, MultipleActive};
 
 /// Why a group is not acted on, and how to end that.
 pub(crate) struct Unmanaged {
@@ -46,7 +46,11 @@ impl Cluster {
         group.resources.iter().find_map(|member| {
             let (name, _) = vertex_name(member);
             match graph.management(member) {
-                Management::Managed => None,
+                Management::Managed => {
+                    let duplicates = record.overrides.duplicates_of(&member.id, MultipleActive::Block)?;
+                    let remedy = format!("run `hearth clear {name}`, which stops the instances that are not assigned");
+                    Some(Unmanaged { cause: format!("{name} {}", duplicates.describe()), remedy, is_monitored: true })
+                }
                 Management::Unmanaged => found(format!("{name} is unmanaged"), "is-managed=false", true),
                 Management::Maintenance => found(format!("{name} is in maintenance"), "maintenance=true", false),
             }

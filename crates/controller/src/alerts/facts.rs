@@ -131,6 +131,12 @@ impl Alerts {
             ReportKind::StopForced { message } => (OpAction::Stop, None, message),
             ReportKind::MonitorFailed { code, message } => (OpAction::Monitor, *code, message),
             ReportKind::ProbeFailed { code, message } => (OpAction::Probe, *code, message),
+            ReportKind::ActionFailed { action, code, message } => (*action, *code, message),
+            ReportKind::Unexpected { .. } => {
+                let key = (resource.clone(), node.clone(), OpAction::Probe);
+                let Some(failure) = cluster.ledger.record().and_then(|it| it.failures.get(&key)) else { return };
+                (OpAction::Probe, None, &failure.message)
+            }
         };
         self.facts.failed.insert((resource.clone(), node.clone()));
         if *node == cluster.local && self.facts.told.remove(&(resource.clone(), action)) {

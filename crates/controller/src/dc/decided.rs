@@ -7,7 +7,7 @@ use crate::effects::Effects;
 use crate::fencing::losses::called_off;
 use hearth_cib::{Entry, MaintenanceSubject, Override, Rejection, ReportKind};
 use hearth_types::fence::reset::reset_within;
-use hearth_types::{GroupId, NodeName, ResourceId, Timestamp};
+use hearth_types::{GroupId, NodeName, OpAction, ResourceId, Timestamp};
 use std::collections::BTreeSet;
 
 impl Dc {
@@ -162,7 +162,7 @@ impl Cluster {
         let (severity, name, text) = match &report.what {
             ReportKind::Started => (Severity::Info, "resource-started", format!("{resource} runs on {node}.")),
             ReportKind::Stopped => (Severity::Info, "resource-stopped", format!("{resource} is stopped on {node}.")),
-            ReportKind::NotRunning => return,
+            ReportKind::NotRunning | ReportKind::Unexpected { .. } => return,
             ReportKind::Stale => {
                 (Severity::Info, "resource-restarting", format!("{resource} is being restarted on {node}."))
             }
@@ -177,10 +177,11 @@ impl Cluster {
             ReportKind::ProbeFailed { message, .. } => {
                 (Severity::Error, "probe-failed", format!("{resource} on {node} could not be probed: {message}"))
             }
-            ReportKind::StartFailed { message, .. } => {
+            ReportKind::StartFailed { message, .. }
+            | ReportKind::ActionFailed { action: OpAction::Start, message, .. } => {
                 (Severity::Error, "start-failed", format!("{resource} did not start on {node}: {message}"))
             }
-            ReportKind::StopFailed { message, .. } => {
+            ReportKind::StopFailed { message, .. } | ReportKind::ActionFailed { message, .. } => {
                 (Severity::Error, "stop-failed", format!("{resource} did not stop on {node}: {message}"))
             }
             ReportKind::StopForced { message } => {

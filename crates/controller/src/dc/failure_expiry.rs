@@ -100,9 +100,9 @@ impl Cluster {
         let record = self.ledger.record().filter(|record| record.wire_version >= FORGETS_FROM)?;
         let (group, spec) = record.model.resource(resource)?;
         // Nor is what people want to see first, while its node is away.
-        let waits = self.config.failing.on_fail(resource).waits_for_people()
-            && record.failure_count(resource, node, OpAction::Monitor) > 0;
-        let has_node = |at: &Assignment| !has_failed_start(record, group, &at.node) && !record.is_excluded(resource);
+        let waits = record.holding_failure(&self.config.failing, resource, node).is_some();
+        let has_node =
+            |at: &Assignment| !self.has_failed_start(record, group, &at.node) && !record.is_excluded(resource);
         // A fatal error stops every instance of a clone, so each retry would start and stop the healthy ones.
         let is_fatal = |action| {
             let failure = record.failures.get(&(resource.clone(), node.clone(), action));
@@ -129,14 +129,14 @@ impl Cluster {
             return false;
         };
         let mut running = group.resources.iter().take_while(|member| record.is_started(&member.id, at));
-        (has_failed_start(record, group, at) || !record.is_started(resource, at))
+        (self.has_failed_start(record, group, at) || !record.is_started(resource, at))
             && running.any(|member| member.address().is_none())
     }
-}
 
-/// Returns true if a member of a group has a failed start on a node.
-fn has_failed_start(record: &Record, group: &GroupSpec, node: &NodeName) -> bool {
-    group.resources.iter().any(|member| record.failure_count(&member.id, node, OpAction::Start) > 0)
+    /// Returns true if a failed start bans a member of a group from a node.
+    fn has_failed_start(&self, record: &Record, group: &GroupSpec, node: &NodeName) -> bool {
+        group.resources.iter().any(|member| record.is_banned_by_start(&self.config.failing, &member.id, node))
+    }
 }
 
 impl FlapDamping {

@@ -26,22 +26,19 @@ impl Cluster {
         let open = |id: &ResourceId| {
             let blocked = record.states.get(&(id.clone(), node.clone())) == Some(&ResourceState::Blocked);
             let by_time = self.is_many() && record.spec(id).is_some_and(|spec| spec.address().is_some());
-            blocked && !by_time && record.failure_count(id, node, OpAction::Stop) > 0
+            let is_wanted = self.config.failing.response(id, OpAction::Stop) == OnFail::Fence;
+            blocked && !by_time && is_wanted && record.failure_count(id, node, OpAction::Stop) > 0
         };
         // Few stops fail: with hundreds of resources that is the shorter list.
         let failed = record.failures.keys().filter(|(id, on, action)| {
-            on == node
-                && (*action == OpAction::Stop && open(id)
-                    || *action == OpAction::Monitor && self.is_fatal(record, id, node))
+            on == node && if *action == OpAction::Stop { open(id) } else { self.is_fatal(record, id, node) }
         });
         let failed = failed.map(|(id, ..)| id).filter(|id| record.flag(id, node).is_some());
         failed.filter_map(|id| Some((record.model.place(id)?, id))).min().map(|(_, id)| id)
     }
 
-    /// Whether a machine is to be fenced because that failed there while it ran, and does not run again.
     fn is_fatal(&self, record: &Record, id: &ResourceId, node: &NodeName) -> bool {
-        let has_failed = || record.states.get(&(id.clone(), node.clone())) == Some(&ResourceState::Failed);
-        self.config.failing.on_fail(id) == OnFail::Fence && has_failed()
+        record.has_fatal_failure(&self.config.failing, id, node)
     }
 
     /// What became of it there, behind its name.

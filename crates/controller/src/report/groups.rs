@@ -265,6 +265,11 @@ fn reason_now(assignment: Option<&Assignment>, placement: Option<&Placement>) ->
 /// Why a group does not run, and what somebody can do about it where an operation has failed.
 fn with_hands(record: &Record, group: &GroupSpec, state: &str, told: Told) -> String {
     let Told { why, says_way_out } = told;
+    for id in group.resources.iter().map(|member| &member.id) {
+        if let Some(duplicates) = record.overrides.duplicates_of(id, hearth_types::MultipleActive::StopOnly) {
+            return format!("{id} {}; check its data, then `hearth clear {id}`", duplicates.describe());
+        }
+    }
     let lost = group.resources.iter().find_map(|it| record.waits_for_lost(it)).filter(|_| state == "blocked");
     if let Some(node) = lost {
         if record.nodes.get(node).is_some_and(|known| known.watchdog_ms.is_some()) {

@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use hearth_cib::{Override, Record};
 use hearth_control::Reply;
 use hearth_scheduler::{Alive, Plan};
-use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId, ResourceSpec};
+use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId, ResourceSpec};
 
 /// The most groups that a reply names as not running.
 const NAMED: usize = 10;
@@ -102,10 +102,10 @@ impl Cluster {
         let Some((group, _)) = record.model.resource(id).filter(|_| record.is_admitted(node)) else { return false };
         let is_wanted = record.wants(id, node).is_some();
         let is_stuck = |member: &ResourceSpec| {
-            let has_failed = |action| record.failure_count(&member.id, node, action) > 0;
+            let failing = &self.config.failing;
             record.is_blocked(&member.id, node)
-                || (is_wanted && has_failed(OpAction::Start))
-                || (has_failed(OpAction::Monitor) && self.config.failing.on_fail(&member.id).waits_for_people())
+                || (is_wanted && record.is_banned_by_start(failing, &member.id, node))
+                || record.holding_failure(failing, &member.id, node).is_some()
         };
         let is_settled = is_wanted && record.is_started(id, node);
         !is_settled

@@ -52,6 +52,8 @@ pub fn of(row: &OptionRow) -> Option<(&'static str, String)> {
         (Context::Resource, "resource-stickiness", _) => ("100", format!("{Y} meta {{}}")),
         (Context::Resource, "migration-threshold" | "failure-timeout", _) => ("1", plain),
         (Context::Resource, "allow-migrate", _) => ("true", format!("{Y} meta {{}}")),
+        (Context::Resource, "multiple-active", "stop_unexpected") => ("", with("rsc_defaults multiple-active=block")),
+        (Context::Resource, "multiple-active", _) => ("", plain),
         (Context::Clone, "clone-max", _) => ("1", plain),
         (Context::Clone, "promoted-max", _) => ("2", format!("{X}\nms c x meta {{}}")),
         (Context::Clone, "promotable" | "interleave" | "ordered" | "notify" | "globally-unique", _) => ("true", plain),

@@ -3,7 +3,7 @@
 use super::Context::{Action, Clone, Group, Operation, OperationDefaults, Resource};
 use super::Values::{Any, Boolean, Count, Is, Number, Time, Words, Zero};
 use super::{DEFAULT, OptionRow, harmless, obeyed, refused};
-use crate::model::{OnFail, Role, Target};
+use crate::model::{MultipleActive, OnFail, Role, Target};
 use crate::read::{boolean, span};
 use crate::score::Score;
 
@@ -48,18 +48,20 @@ pub(super) static META: &[OptionRow] = &[
     obeyed(Resource, &["stateless"], Boolean, "the service fails over without fencing (a Hearth extension)")
         .meta(|meta, value| meta.stateless = boolean(value))
         .strict(),
-    harmless(
+    obeyed(Resource, &["multiple-active"], Words(&["stop_unexpected"]), "stops the extra instances (the default)")
+        .meta(|meta, _| meta.multiple_active = Some(MultipleActive::StopUnexpected))
+        .strict(),
+    obeyed(
         Resource,
         &["multiple-active"],
-        Words(&["stop_start", "stop-start", "stop_unexpected"]),
-        "Hearth stops a resource on every node to which it is not assigned",
-    ),
-    refused(
-        Resource,
-        &["multiple-active"],
-        Words(&["block", "stop_only"]),
-        "remove it: Hearth stops the unexpected instances and continues. To work on a resource, set is-managed=false",
-    ),
+        Words(&["stop_start", "stop-start"]),
+        "stops all instances, then starts one",
+    )
+    .meta(|meta, _| meta.multiple_active = Some(MultipleActive::StopStart)),
+    obeyed(Resource, &["multiple-active"], Words(&["stop_only"]), "stops all instances until `hearth clear`")
+        .meta(|meta, _| meta.multiple_active = Some(MultipleActive::StopOnly)),
+    obeyed(Resource, &["multiple-active"], Words(&["block"]), "the resource is unmanaged until `hearth clear`")
+        .meta(|meta, _| meta.multiple_active = Some(MultipleActive::Block)),
     harmless(
         Resource,
         &["requires"],
@@ -144,10 +146,15 @@ pub(super) static OPERATIONS: &[OptionRow] = &[
     // Without an action the reader drops the operation, which would otherwise monitor the running resource.
     harmless(Operation, &["role"], Words(&["Stopped"]), "stopped resources are probed, but not monitored periodically")
         .operation(|operation, _| operation.action.clear()),
-    obeyed(Operation, &["on-fail"], Words(&["restart", "restart-container"]), "a failed monitor restarts the resource")
-        .operation(|operation, _| operation.on_fail = Some(OnFail::Restart))
-        .strict(),
-    obeyed(Operation, &["on-fail"], Words(&["ignore"]), "a failed monitor is only reported")
+    obeyed(
+        Operation,
+        &["on-fail"],
+        Words(&["restart", "restart-container"]),
+        "the resource is stopped and started again",
+    )
+    .operation(|operation, _| operation.on_fail = Some(OnFail::Restart))
+    .strict(),
+    obeyed(Operation, &["on-fail"], Words(&["ignore"]), "the failure is only reported")
         .operation(|operation, _| operation.on_fail = Some(OnFail::Ignore)),
     obeyed(Operation, &["on-fail"], Words(&["block"]), "the failed resource is left alone until `hearth clear`")
         .operation(|operation, _| operation.on_fail = Some(OnFail::Block)),
@@ -155,9 +162,9 @@ pub(super) static OPERATIONS: &[OptionRow] = &[
         .operation(|operation, _| operation.on_fail = Some(OnFail::Stop)),
     obeyed(Operation, &["on-fail"], Words(&["demote"]), "a failed promoted instance is demoted, not stopped")
         .operation(|operation, _| operation.on_fail = Some(OnFail::Demote)),
-    obeyed(Operation, &["on-fail"], Words(&["standby"]), "a failed monitor moves all resources away from the node")
+    obeyed(Operation, &["on-fail"], Words(&["standby"]), "all resources move away from the node")
         .operation(|operation, _| operation.on_fail = Some(OnFail::Standby)),
-    obeyed(Operation, &["on-fail"], Words(&["fence"]), "a failed monitor fences the node")
+    obeyed(Operation, &["on-fail"], Words(&["fence"]), "the node is fenced")
         .operation(|operation, _| operation.on_fail = Some(OnFail::Fence)),
     harmless(Operation, &["depth"], Any, "as in Pacemaker, OCF_CHECK_LEVEL selects the depth of a check"),
     harmless(Operation, &["interval-origin"], Any, "the interval is counted from the start of the resource"),

@@ -5,7 +5,7 @@ use super::draft::Draft;
 use super::rule::rule;
 use super::values::Setting;
 use crate::date::Defaults;
-use crate::model::{Meta, Name, Node, OnFail, Operation, Rule, Test};
+use crate::model::{Meta, Name, Node, Operation, Rule, Test};
 use crate::options::Context;
 use crate::report::{Report, UNSUPPORTED_OPTION};
 use alloc::format;
@@ -55,14 +55,7 @@ fn defaults(draft: &mut Draft<'_>, kind: &str, rule: Option<Rule>, options: &[Se
 fn apply(draft: &mut Draft<'_>, kind: &str, option: &Setting<'_>) {
     match kind {
         "rsc_defaults" => option.meta(Context::Clone, &mut draft.model.defaults, &mut draft.report),
-        "op_defaults" => {
-            let before = draft.model.operations.on_fail;
-            option.operation(Context::OperationDefaults, &mut draft.model.operations, &mut draft.report);
-            if ![before, Some(OnFail::Restart)].contains(&draft.model.operations.on_fail) {
-                let title = "this default applies to monitors only, and has no effect on a failed start or stop";
-                draft.report.note("monitors-only", &option.at, title, "");
-            }
-        }
+        "op_defaults" => option.operation(Context::OperationDefaults, &mut draft.model.operations, &mut draft.report),
         _ => option.property(&mut draft.model, &mut draft.report),
     }
 }

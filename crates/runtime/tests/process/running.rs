@@ -62,7 +62,7 @@ pub fn reload() {
 
 /// Harm: after an upgrade the node does not start with the file that its cluster runs.
 pub fn refused_option() {
-    const CRM: &str = "primitive web Dummy meta target-role=Stopped multiple-active=block\n";
+    const CRM: &str = "primitive web Dummy meta target-role=Stopped critical=false\n";
     let mut machine = Machine::new(HA_CF, "");
     machine.write("resources.crm", CRM);
     machine.start("daemon");
@@ -73,11 +73,8 @@ pub fn refused_option() {
     };
     assert!(matches!(reload(CRM), Some(Reply::Done { .. })));
     let changed = reload(&format!("{CRM}location home web 5: alpha\n"));
-    assert!(
-        matches!(&changed, Some(Reply::Refused { reason, .. }) if reason.contains("multiple-active")),
-        "{changed:?}"
-    );
-    assert!(matches!(reload(&CRM.replace(" multiple-active=block", "")), Some(Reply::Done { .. })));
+    assert!(matches!(&changed, Some(Reply::Refused { reason, .. }) if reason.contains("critical")), "{changed:?}");
+    assert!(matches!(reload(&CRM.replace(" critical=false", "")), Some(Reply::Done { .. })));
 }
 
 /// A service that writes down which colour it was told, each time that it is looked at.

@@ -75,8 +75,7 @@ impl Planner<'_> {
     /// where a node is lost: then it may be a takeover.
     pub(super) fn may_tell(&self, group: &GroupSpec) -> Option<NodeName> {
         let failing = &self.view.failing;
-        let is_told =
-            !failing.is_empty() && group.resources.iter().any(|it| failing.on_fail(&it.id).waits_for_people());
+        let is_told = !failing.is_empty() && group.resources.iter().any(|it| failing.holding(&it.id).next().is_some());
         let mut nodes = self.record.nodes.iter();
         if !is_told || nodes.clone().any(|(_, node)| node.member == MemberState::Lost) {
             return None;

@@ -35,6 +35,7 @@ mod pondering;
 mod prevents;
 mod promoted;
 mod quorum;
+mod recovery;
 mod rest;
 mod restores;
 mod self_fence;
