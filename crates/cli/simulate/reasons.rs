@@ -19,6 +19,7 @@ pub(super) fn source(reason: &Reason, file: &File) -> String {
         Reason::Failures => "it failed there too often (migration-threshold)".to_owned(),
         Reason::Away => "the node is lost or in standby".to_owned(),
         Reason::NotNamed => "no location names the node (symmetric-cluster=false)".to_owned(),
+        Reason::Health => "node health (node-health-strategy)".to_owned(),
         Reason::Room => "no room there (utilization)".to_owned(),
         Reason::Beside(first) => format!("{first} does not run there, and has to start first"),
     }

@@ -136,7 +136,8 @@ impl<'a> Compiler<'a> {
         }
         let is_interleaved = units[then.0].clone.is_some() && units[then.0].meta(defaults).interleave == Some(true);
         // An instance that waits for a promotion elsewhere may run beside any instance.
-        if is_interleaved && !first.1 {
+        let counts_instances = units[first.0].meta(defaults).min_instances.is_some_and(|min| min > 0);
+        if is_interleaved && !first.1 && !counts_instances {
             return true;
         }
         let followers = &self.followers;

@@ -97,6 +97,8 @@ pub(crate) struct Piece {
     pub(crate) may_promote: bool,
     pub(crate) priority: i32,
     pub(crate) copies: usize,
+    /// `clone-min`; 0 for a unit that is no clone.
+    pub(crate) min_instances: usize,
     pub(crate) per_node: usize,
     pub(crate) promoted_max: usize,
     pub(crate) managed: bool,
@@ -219,6 +221,7 @@ impl<'a> Cluster<'a> {
                 may_promote: meta.target != Some(Target::Unpromoted),
                 priority: meta.priority.unwrap_or_default().value(),
                 copies: meta.copies.map_or(self.nodes.len(), |copies| copies as usize),
+                min_instances: meta.min_instances.filter(|_| is_clone).unwrap_or(0) as usize,
                 // Copies that are all alike cannot be told apart on one node.
                 per_node: if meta.unique == Some(true) { meta.per_node.unwrap_or(1) as usize } else { 1 },
                 promoted_max: meta.promoted_max.unwrap_or(1) as usize,

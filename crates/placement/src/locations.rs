@@ -78,7 +78,7 @@ impl Cluster<'_> {
                             let score = match &rule.worth {
                                 Worth::Score(score) => *score,
                                 Worth::Attribute(name) => match self.attribute(node, name) {
-                                    Some(text) => Score::parse(&text).unwrap_or_default(),
+                                    Some(text) => self.model.properties.health.score(&text),
                                     None => Score::NEVER,
                                 },
                             };

@@ -58,6 +58,8 @@ pub struct Properties {
     pub strategy: Strategy,
     /// `default-action-timeout`, if it is the source of the default timeout in [`Model::operations`].
     pub action_timeout: Option<Duration>,
+    /// `node-health-*`.
+    pub health: crate::NodeHealth,
 }
 
 /// What utilization means.
@@ -243,12 +245,16 @@ pub struct Meta {
     pub migrates: Option<bool>,
     /// `stateless`.
     pub stateless: Option<bool>,
+    /// `allow-unhealthy-nodes`.
+    pub allows_unhealthy: Option<bool>,
     /// `promotable`.
     pub promotable: Option<bool>,
     /// `promoted-max`.
     pub promoted_max: Option<u32>,
     /// `clone-max`.
     pub copies: Option<u32>,
+    /// `clone-min`.
+    pub min_instances: Option<u32>,
     /// `clone-node-max`.
     pub per_node: Option<u32>,
     /// `interleave`.
@@ -277,6 +283,8 @@ impl Meta {
             multiple_active: self.multiple_active.or(below.multiple_active),
             migrates: self.migrates.or(below.migrates),
             stateless: self.stateless.or(below.stateless),
+            allows_unhealthy: self.allows_unhealthy.or(below.allows_unhealthy),
+            min_instances: self.min_instances.or(below.min_instances),
             promotable: self.promotable.or(below.promotable),
             promoted_max: self.promoted_max.or(below.promoted_max),
             copies: self.copies.or(below.copies),

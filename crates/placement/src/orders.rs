@@ -77,9 +77,11 @@ impl Orders<'_, '_> {
         let members = self.placing.cluster.pieces[unit].members.clone();
         let members = member.map_or(members, |member| member..member + 1);
         let is_blocked = |member: usize, node: usize| self.placing.facts.blocked.contains(&(member, node));
+        let needed = self.placing.cluster.pieces[unit].min_instances.max(1);
         let is_there = |member: usize| {
-            let mut nodes = self.running[member].iter();
-            nodes.any(|(node, is_promoted)| (*is_promoted || !promoted) && !is_blocked(member, *node))
+            let counts =
+                |(node, is_promoted): &&(usize, bool)| (*is_promoted || !promoted) && !is_blocked(member, *node);
+            self.running[member].iter().filter(counts).count() >= needed
         };
         members.into_iter().all(|member| self.down[member].is_none() && is_there(member))
     }
@@ -99,7 +101,7 @@ impl Orders<'_, '_> {
         let members = needs.then.1.map_or(then.members.clone(), |member| member..member + 1);
         let stays =
             |member: usize| self.running[member].iter().all(|(node, _)| now[member].iter().any(|(at, _)| at == node));
-        let is_beside = first.is_clone && then.is_clone && then.interleave;
+        let is_beside = first.is_clone && then.is_clone && then.interleave && first.min_instances == 0;
         !needs.and_back && needs.choice.is_none() && (is_beside || members.into_iter().all(stays))
     }
 
@@ -131,7 +133,7 @@ impl Orders<'_, '_> {
         let pieces = &self.placing.cluster.pieces;
         let (first, then) = (&pieces[needs.first.0], &pieces[needs.then.0]);
         let is_beside = first.is_clone && then.is_clone && then.interleave && needs.and_back;
-        if !is_beside || !then.managed || needs.choice.is_some() {
+        if !is_beside || first.min_instances > 0 || !then.managed || needs.choice.is_some() {
             return;
         }
         let there = self.nodes(needs.first.0, needs.promoted);

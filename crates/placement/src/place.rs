@@ -150,8 +150,9 @@ impl<'a> Placing<'a> {
             strategy: cluster.model.properties.strategy,
             story: is_told.then(|| vec![Vec::new(); units]),
         };
+        let health = cluster.node_health();
         for item in 0..cluster.items.len() {
-            placing.own_scores(item);
+            placing.own_scores(item, &health);
         }
         placing
     }
@@ -232,7 +233,7 @@ impl<'a> Placing<'a> {
         found.ties_in_group.as_ref().filter(|_| is_begun).unwrap_or(&found.ties)
     }
 
-    fn own_scores(&mut self, item: usize) {
+    fn own_scores(&mut self, item: usize, health: &[i32]) {
         let (cluster, facts) = (self.cluster, self.facts);
         let row = &mut self.rows[item * self.width..][..self.width];
         cluster.preferences(item, row);
@@ -242,6 +243,7 @@ impl<'a> Placing<'a> {
         }
         let is_first = found.group.is_none_or(|group| cluster.items[group].parts.start == item);
         if is_first {
+            cluster.health_scores(found.unit, health).for_each(|(node, score)| row[node] = add(row[node], score));
             let asked = facts.asked.range((found.unit, 0)..(found.unit + 1, 0));
             asked.for_each(|((_, node), score)| row[*node] = add(row[*node], *score));
         }

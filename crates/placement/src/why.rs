@@ -29,6 +29,8 @@ pub enum Reason {
     Away,
     /// The cluster is not symmetric, and no location names the node.
     NotNamed,
+    /// The `#health` attributes of the node.
+    Health,
     /// The node has no room.
     Room,
     /// It needs a copy of that one beside it.
@@ -85,9 +87,10 @@ pub(crate) fn told(cluster: &Cluster<'_>, facts: &Facts) -> Vec<Why> {
     placing.run();
     let (_, down) = orders::settle(&mut placing);
     let story = placing.story.take().unwrap_or_default();
-    let mut all = Vec::new();
+    let (mut all, health) = (Vec::new(), cluster.node_health());
     for (unit, (piece, told)) in cluster.pieces.iter().zip(story).enumerate() {
         let mut lines = own_lines(cluster, facts, unit);
+        cluster.health_scores(unit, &health).for_each(|(node, score)| lines[node].push(line(score, Reason::Health)));
         for (node, score, because) in told {
             let reason = match because {
                 Because::Follows(at) => Reason::Follows(id(cluster, at)),

@@ -3,6 +3,7 @@
 use super::Context::{Colocation, Fence, FenceMeta, Location, Node, Order, Property, Rule, Set};
 use super::Values::{Any, Boolean, Is, Number, Time, Words, Zero};
 use super::{DEFAULT, Names, OptionRow, harmless, obeyed, refused};
+use crate::health::HealthStrategy;
 use crate::model::Strategy;
 use crate::read::{boolean, span};
 use crate::score::Score;
@@ -15,7 +16,7 @@ const QUORUM: &str = "with two nodes, the fence device, tiebreaker or `unfenced`
                       with more, nodes without a majority stop their resources";
 const TIMERS: &str = "`deadtime` and `initdead` in ha.cf set the cluster's timers";
 const NO_THROTTLE: &str = "Hearth does not throttle actions by this limit";
-const NO_HEALTH: &str = "Hearth has no node health strategy";
+const HEALTH_STRATEGY: Names = &["node-health-strategy"];
 const TAKE_TURNS: &str = "two nodes that could fence each other take turns";
 
 pub(super) static PROPERTIES: &[OptionRow] = &[
@@ -90,17 +91,24 @@ pub(super) static PROPERTIES: &[OptionRow] = &[
     harmless(Property, &["shutdown-escalation"], Any, "the stop timeouts of the resources limit a shutdown"),
     harmless(Property, &["enable-acl"], Is(false), DEFAULT),
     refused(Property, &["enable-acl"], Is(true), "remove it: Hearth has no ACLs, and the group haclient grants access"),
-    harmless(Property, &["node-health-strategy"], Words(&["none"]), DEFAULT),
-    refused(
-        Property,
-        &["node-health-strategy"],
-        Words(&["migrate-on-red", "only-green", "progressive", "custom"]),
-        "write a location rule on the health attribute instead",
-    ),
-    harmless(Property, &["node-health-base"], Any, NO_HEALTH),
-    harmless(Property, &["node-health-green"], Any, NO_HEALTH),
-    harmless(Property, &["node-health-yellow"], Any, NO_HEALTH),
-    harmless(Property, &["node-health-red"], Any, NO_HEALTH),
+    harmless(Property, HEALTH_STRATEGY, Words(&["none"]), "this is the default")
+        .property(|model, _| model.properties.health.strategy = HealthStrategy::None),
+    obeyed(Property, HEALTH_STRATEGY, Words(&["migrate-on-red"]), "a red `#health` attribute bans the node")
+        .property(|model, _| model.properties.health.strategy = HealthStrategy::MigrateOnRed),
+    obeyed(Property, HEALTH_STRATEGY, Words(&["only-green"]), "a red or yellow one bans the node")
+        .property(|model, _| model.properties.health.strategy = HealthStrategy::OnlyGreen),
+    obeyed(Property, HEALTH_STRATEGY, Words(&["progressive"]), "each one adds the score of its colour")
+        .property(|model, _| model.properties.health.strategy = HealthStrategy::Progressive),
+    obeyed(Property, HEALTH_STRATEGY, Words(&["custom"]), "the same, without `node-health-base`")
+        .property(|model, _| model.properties.health.strategy = HealthStrategy::Custom),
+    obeyed(Property, &["node-health-base"], Number, "the initial health of each node with `progressive`")
+        .property(|model, value| model.properties.health.base = Score::parse(value)),
+    obeyed(Property, &["node-health-green"], Number, "the score of green; 0 by default")
+        .property(|model, value| model.properties.health.green = Score::parse(value)),
+    obeyed(Property, &["node-health-yellow"], Number, "the score of yellow; 0 by default")
+        .property(|model, value| model.properties.health.yellow = Score::parse(value)),
+    obeyed(Property, &["node-health-red"], Number, "the score of red; -INFINITY by default")
+        .property(|model, value| model.properties.health.red = Score::parse(value)),
     harmless(Property, &["batch-limit"], Any, NO_THROTTLE),
     harmless(Property, &["migration-limit"], Any, NO_THROTTLE),
     harmless(Property, &["node-action-limit"], Any, NO_THROTTLE),
@@ -143,7 +151,7 @@ pub(super) static NODES: &[OptionRow] = &[
     harmless(Node, &["terminate", "shutdown"], Is(false), DEFAULT),
     refused(Node, &["terminate", "shutdown"], Any, "remove it: the file cannot fence or shut down a node"),
     harmless(Node, &["resource-discovery-enabled"], Any, "it only applies to remote nodes"),
-    harmless(Node, &["#health*"], Any, "only rules that name the attribute use it"),
+    obeyed(Node, &["#health*"], Any, "`red`, `yellow`, `green` or a score, for `node-health-strategy`"),
     harmless(Node, &["master-*"], Any, "only promotion scores that agents set at run time count"),
     harmless(Node, &["fail-count-*", "last-failure-*", "probe_complete"], Any, "Hearth keeps its own status"),
 ];

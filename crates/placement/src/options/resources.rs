@@ -72,7 +72,8 @@ pub(super) static META: &[OptionRow] = &[
     harmless(Resource, &["critical"], Is(true), DEFAULT),
     refused(Resource, &["critical"], Is(false), "remove it: a colocated resource always influences its primary"),
     harmless(Resource, &["restart-type"], Any, "only mandatory order constraints restart dependent resources"),
-    harmless(Resource, &["allow-unhealthy-nodes"], Boolean, "Hearth has no node health strategy"),
+    obeyed(Resource, &["allow-unhealthy-nodes"], Boolean, "negative node health does not count for the resource")
+        .meta(|meta, value| meta.allows_unhealthy = boolean(value)),
     harmless(Resource, &["container-attribute-target"], Any, "it only applies inside bundles"),
     harmless(Resource, &["description"], Any, COMMENT),
     refused(Resource, &["remote-node", "container"], Any, REMOTE),
@@ -106,8 +107,8 @@ pub(super) static META: &[OptionRow] = &[
         .strict(),
     harmless(Clone, &["promoted-node-max", "master-node-max"], Words(&["1"]), DEFAULT),
     refused(Clone, &["promoted-node-max", "master-node-max"], Count, ONE_INSTANCE),
-    harmless(Clone, &["clone-min"], Zero, DEFAULT),
-    refused(Clone, &["clone-min"], Count, "remove it: dependent resources start as soon as one instance is running"),
+    obeyed(Clone, &["clone-min"], Count, "resources that are ordered after the clone need this many instances")
+        .meta(|meta, value| meta.min_instances = value.parse().ok()),
 ];
 
 const ON_ALL_OPERATIONS: &str = "write it on each `op monitor` instead";
@@ -120,7 +121,7 @@ pub(super) static OPERATIONS: &[OptionRow] = &[
     harmless(Action, &["status"], Any, "write `op monitor` to set the interval of the recurring monitor"),
     harmless(
         Action,
-        &["meta-data", "validate-all", "methods", "usage", "help", "recover", "restart", "force-reload"],
+        &["meta-data", "validate-all", "methods", "usage", "help", "recover", "restart", "force-reload", "migrate"],
         Any,
         "Hearth does not schedule this action",
     ),

@@ -400,7 +400,9 @@ fn node(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
 /// Returns the name and value of a node attribute, and reports it if it is a special one that Hearth does not obey.
 fn node_attribute(draft: &mut Draft<'_>, option: &Setting<'_>) -> (String, String) {
     let name = match option.check(Context::Node, &mut draft.report) {
-        Lookup::Found(row) if matches!(row.support, Support::Obeyed { .. }) => row.names[0],
+        Lookup::Found(row) if matches!(row.support, Support::Obeyed { .. }) && !row.names[0].ends_with('*') => {
+            row.names[0]
+        }
         _ => option.name,
     };
     (name.to_string(), option.value.to_string())

@@ -89,10 +89,27 @@ impl Groups<'_> {
         own.is_some_and(|own| assignments.get(instance).is_none_or(|other| own.id < other.id))
     }
 
+    /// Returns the instances that a start waits for because of `clone-min`, preferring those that are running already. If too few
+    /// can run, the placement has given the mandatory dependents no node.
+    fn required_instances(&self, before: &Before, instances: &[GroupId], wishes: &Wishes) -> Vec<GroupId> {
+        let min = self.model.units[before.first].meta(&self.model.defaults).min_instances.unwrap_or(0) as usize;
+        if min < 2 || instances.len() < 2 || before.choice.is_some() {
+            return Vec::new();
+        }
+        let is_down = |id: &GroupId| {
+            let (group, node) = (self.record.model.group(id)?, wishes.get(id)?.node.as_ref()?);
+            Some(!group.resources.iter().all(|member| self.record.is_started(&member.id, node)))
+        };
+        let mut placed: Vec<_> = instances.iter().filter_map(|id| Some((is_down(id)?, id))).collect();
+        placed.sort();
+        placed.into_iter().take(min).map(|(_, id)| id.clone()).collect()
+    }
+
     fn add_start_order(&self, before: &Before, wishes: &mut Wishes) {
         let Before { is_strict, and_back, choice, .. } = *before;
         let firsts = self.all(&self.model.units[before.first], before.first_promoted);
         let from = self.first_waiting(before.then_member);
+        let quorum = self.required_instances(before, &firsts, wishes);
         for then in self.all(&self.model.units[before.then], before.then_promoted) {
             let Some(node) = wishes.get(&then).map(|wish| wish.node.clone()) else { continue };
             // If there is an instance on its own node, that is the one it needs.
@@ -106,18 +123,25 @@ impl Groups<'_> {
                 serving.iter().map(|first| (first.clone(), self.needed_members(first, before.first_member))).collect();
             // A member that has just been disabled also waits for its dependents.
             let needs = before.first_member.map_or(ALL, |member| member + 1);
-            for first in awaited.iter().filter(|_| and_back) {
-                if let Some(first) = wishes.get_mut(first) {
+            for id in if quorum.is_empty() { awaited } else { &firsts }.iter().filter(|_| and_back) {
+                if let Some(first) = wishes.get_mut(id) {
                     first.before.push(Dependent {
                         group: then.clone(),
                         from,
                         needs,
                         is_strict,
-                        has_alternative: serving.len() > 1,
+                        has_alternative: serving.len() > 1 || !awaited.contains(id),
                     });
                 }
             }
             let Some(wish) = wishes.get_mut(&then) else { continue };
+            wish.after.extend(quorum.iter().map(|instance| After {
+                any: vec![(instance.clone(), self.needed_members(instance, before.first_member))],
+                from,
+                is_strict,
+                propagates: false,
+                choice: None,
+            }));
             match wish.after.iter_mut().find(|after| choice.is_some() && (after.choice, after.from) == (choice, from)) {
                 Some(after) => after.any.extend(any),
                 None => wish.after.push(After { any, from, is_strict, propagates: is_strict && and_back, choice }),

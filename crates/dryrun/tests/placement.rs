@@ -1,0 +1,34 @@
+//! Node health and `clone-min` in dry runs.
+
+mod host;
+
+use hearth_dryrun::{Event, State, dry_run};
+use hearth_types::NodeName;
+
+/// Loads each configuration in turn, and returns the actions after the last one.
+fn actions(files: &[&str]) -> String {
+    let configs: Vec<_> = files.iter().map(|crm| host::parse(crm).config.expect("a valid configuration")).collect();
+    let events: Vec<_> = configs.iter().map(Event::Configure).collect();
+    let trace = dry_run(&State::empty(&["a", "b"].map(NodeName::new)), &events, &|_, _| false).unwrap();
+    let calls = trace.actions().filter(|call| call.event == files.len() - 1);
+    calls.map(|call| format!("{} {} {}", call.action(), call.resource(), call.node)).collect::<Vec<_>>().join(", ")
+}
+
+/// Harm: a service starts before its cluster has a majority, or keeps running after the majority is gone.
+#[test]
+fn a_dependent_runs_only_while_clone_min_instances_do() {
+    let crm = "primitive db Dummy\nclone dbs db meta clone-min=2 ordered=true\nprimitive app Dummy\n\
+               location l app 5: a\norder o Mandatory: dbs app\n";
+    assert_eq!(actions(&[crm]), "start db a, start db b, start app a");
+    assert_eq!(actions(&[crm, &format!("{crm}location away dbs -inf: b")]), "stop app a, stop db b");
+}
+
+/// Harm: the health monitor is moved off a red node with everything else, so that the node never turns green again.
+#[test]
+fn only_exempt_resources_stay_on_a_red_node() {
+    let crm = "node a attributes #health-disk=green\nnode b\nprimitive web Dummy\nlocation l web inf: a\n\
+               primitive probe Dummy\nclone probes probe meta allow-unhealthy-nodes=true\n\
+               property node-health-strategy=migrate-on-red\n";
+    assert_eq!(actions(&[crm, &crm.replace("green", "yellow")]), "");
+    assert_eq!(actions(&[crm, &crm.replace("green", "red")]), "stop web a, start web b");
+}
