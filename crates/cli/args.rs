@@ -62,7 +62,7 @@ pub(crate) enum Command {
     Timeline(TimelineOptions),
     /// Explain why a resource is where it is
     Why(WhyOptions),
-    /// Show where Pacemaker would run what a file in crm syntax describes; asks no daemon
+    /// Show where hearthd would run the resources of a file in crm syntax; needs no daemon
     Simulate(crate::simulate::SimulateOptions),
     /// Explain why a resource of such a file would not run on a node
     WhyNot(crate::simulate::WhyNotOptions),

@@ -1,10 +1,13 @@
 //! A file in crm syntax or XML: read, complained about, and completed by what has to be assumed.
 
+use crate::hearthd_check::{Verdict, check};
 use crate::page::{clean, write_out};
 use crate::trouble::{Exit, Trouble};
 use crate::view::counted;
+use hearth_dryrun::Simulation;
 use hearth_placement::{Assumed, Complaint, Level, Model, Places, Translation, assume, is_xml, read as parse};
 use hearth_runtime::files::letters;
+use std::cell::OnceCell;
 use std::fs;
 use std::io::Read;
 use std::path::Path;
@@ -27,6 +30,7 @@ pub(crate) struct File {
     starts: Vec<usize>,
     /// The file in crm syntax.
     source: Source,
+    checked: OnceCell<Verdict>,
 }
 
 enum Source {
@@ -71,7 +75,7 @@ pub(crate) fn of_text(name: String, text: &str) -> Result<File, Trouble> {
     });
     let ends = text.bytes().enumerate().filter(|(_, byte)| *byte == b'\n').map(|(at, _)| at + 1);
     let starts = std::iter::once(0).chain(ends).collect();
-    let file = File { name, model, assumed, complaints: placed.collect(), starts, source };
+    let file = File { name, model, assumed, complaints: placed.collect(), starts, source, checked: OnceCell::new() };
     for (line, column, complaint) in file.complaints.iter().filter(|(_, _, it)| it.level == Level::Error) {
         let mut wrong = Trouble::new(Exit::Configuration, complaint.title.clone());
         if !complaint.help.is_empty() {
@@ -120,6 +124,15 @@ impl File {
         Err(Trouble::new(Exit::Configuration, text))
     }
 
+    fn checked(&self) -> &Verdict {
+        self.checked.get_or_init(|| check(self.source.crm_text(), &self.assumed.nodes))
+    }
+
+    /// Returns a dry run of the file after its first start.
+    pub(crate) fn start(&self) -> Simulation {
+        Simulation::start(&self.model, &self.assumed.nodes, self.checked().groups.clone())
+    }
+
     /// The line of an offset.
     pub(crate) fn line(&self, offset: usize) -> usize {
         self.starts.partition_point(|start| *start <= offset)
@@ -142,7 +155,7 @@ impl File {
 
     /// Returns what `hearth check` objects to in the crm syntax, each with its line in the file.
     fn objections(&self) -> Vec<(usize, String)> {
-        let mut all = crate::hearthd_check::objections(self.source.crm_text(), &self.assumed.nodes);
+        let mut all = self.checked().objections.clone();
         // Without `node` lines, the real nodes are unknown.
         all.retain(|it| it.code != "unknown-node" || !self.model.nodes.is_empty());
         let located = all.into_iter().map(|it| {

@@ -1,7 +1,7 @@
 //! Whether hearthd would run a file of crm syntax. The answer comes from the parser behind `hearth check`.
 
 use hearth_config::{Complaint, Environment, FileKind, InterfaceFacts, Level, Sources, is_built_in, parse};
-use hearth_types::AgentClass;
+use hearth_types::{AgentClass, GroupSpec};
 use std::net::IpAddr;
 
 /// A node on which every agent and program that the file names is installed.
@@ -55,12 +55,25 @@ impl Environment for CompleteNode<'_> {
     }
 }
 
-/// Returns the errors that `hearth check` finds in this resources.crm on a cluster of these nodes, and its warnings about what
-/// hearthd does differently from Pacemaker. An error in the list of nodes has no span.
-pub(crate) fn objections(text: &str, nodes: &[String]) -> Vec<Complaint> {
+/// What hearthd makes of a resources.crm.
+pub(crate) struct Verdict {
+    /// The errors that `hearth check` finds, and its warnings about what hearthd does differently from Pacemaker. An error in
+    /// the list of nodes has no span.
+    pub(crate) objections: Vec<Complaint>,
+    /// The resources; `None` if hearthd would not start.
+    pub(crate) groups: Option<Vec<GroupSpec>>,
+}
+
+/// Checks a resources.crm for a cluster of these nodes.
+pub(crate) fn check(text: &str, nodes: &[String]) -> Verdict {
     let node_line = format!("node {}\n", nodes.join(" "));
-    let ha_cf = Some(format!("{node_line}bcast eth0\n"));
-    let sources = Sources { ha_cf, crm: Some(text.to_owned()), ..Sources::default() };
+    let sources = Sources {
+        ha_cf: Some(format!("{node_line}bcast eth0\n")),
+        authkeys: Some("auth 1\n1 sha256 a-key-that-signs-nothing\n".to_owned()),
+        authkeys_mode: Some(0o600),
+        crm: Some(text.to_owned()),
+        ..Sources::default()
+    };
     let node = CompleteNode { name: nodes.first().map_or("", String::as_str) };
     let objection = |it: Complaint| match (it.file, it.level) {
         (FileKind::Crm, level) if level == Level::Error || it.blocks_changes() || it.code == "not-yet" => Some(it),
@@ -69,5 +82,9 @@ pub(crate) fn objections(text: &str, nodes: &[String]) -> Vec<Complaint> {
         }
         _ => None,
     };
-    parse(&sources, &node).complaints.into_iter().filter_map(objection).collect()
+    let parsed = parse(&sources, &node);
+    Verdict {
+        objections: parsed.complaints.into_iter().filter_map(objection).collect(),
+        groups: parsed.config.map(|config| config.resources.groups),
+    }
 }

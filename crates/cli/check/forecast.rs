@@ -36,7 +36,7 @@ pub(super) struct Forecast<'a> {
 
 impl<'a> Forecast<'a> {
     pub(super) fn new(config: &'a Config) -> Forecast<'a> {
-        let (model, nodes) = (config.rules.model(), &config.cluster.nodes);
+        let (model, nodes) = (config.rules.scored_model(), &config.cluster.nodes);
         let eligible: Vec<usize> = (0..nodes.len()).filter(|at| !config.resources.is_witness(&nodes[*at])).collect();
         let place = |running: &[Place], online: &dyn Fn(usize) -> bool| {
             let mut present = Present::new(model, nodes.iter().map(ToString::to_string).collect());
@@ -74,7 +74,7 @@ impl<'a> Forecast<'a> {
     pub(super) fn home(&self, group: &GroupSpec) -> Option<Home<'a>> {
         let (name, is_promoted) = plain_name(group.id.as_str());
         let at = *self.units.get(name)?;
-        let (model, names) = (self.config.rules.model(), &self.config.cluster.nodes);
+        let (model, names) = (self.config.rules.scored_model(), &self.config.cluster.nodes);
         let home = |nodes: &[usize], text: &str| {
             let nodes = nodes.iter().map(|node| &names[*node]).collect();
             Some(Home { nodes, fails_back: false, is_pinned: false, text: text.to_owned() })

@@ -1,13 +1,13 @@
 //! The outcome as JSON: `placement` is resource, node, role.
 
-use super::{Outcome, SimulateOptions};
+use super::{Outcome, SimulateOptions, assumptions};
 use crate::crm_file::File;
-use hearth_placement::{Placement, Simulation, Step};
+use hearth_dryrun::{Instance, Placement, Simulation, Step};
 use serde_json::{Map, Value, json};
 
 fn placed(placement: &Placement) -> Value {
-    let nodes = |nodes: &std::collections::BTreeMap<String, hearth_placement::State>| {
-        nodes.iter().map(|(node, state)| (node.clone(), Value::from(state.name()))).collect::<Map<_, _>>()
+    let nodes = |nodes: &std::collections::BTreeMap<String, Instance>| {
+        nodes.iter().map(|(node, state)| (node.clone(), Value::from(state.to_string()))).collect::<Map<_, _>>()
     };
     placement.iter().map(|(name, at)| (name.clone(), Value::from(nodes(at)))).collect::<Map<_, _>>().into()
 }
@@ -17,7 +17,7 @@ fn done(steps: &[Step]) -> Value {
 }
 
 /// One object, ended by a newline.
-pub(super) fn text(options: &SimulateOptions, file: &File, simulation: &Simulation<'_>, outcome: &Outcome) -> String {
+pub(super) fn text(options: &SimulateOptions, file: &File, simulation: &Simulation, outcome: &Outcome) -> String {
     let situation = match (&options.lost, &options.failed) {
         (_, Some(_)) => "failed-twice",
         (Some(_), _) => "node-lost",
@@ -32,10 +32,10 @@ pub(super) fn text(options: &SimulateOptions, file: &File, simulation: &Simulati
         "file": file.name,
         "situation": situation,
         "nodes": file.assumed.nodes,
-        "assumed": file.assumed.said,
+        "assumed": assumptions(file, simulation),
         "placement": placed(&outcome.placement),
         "actions": done(&outcome.steps),
-        "at_rest": simulation.rests(),
+        "at_rest": simulation.is_settled(),
         "hearthd": { "runs_it": beyond.is_empty(), "not_yet": not_yet.collect::<Vec<_>>() },
         "complaints": complaints.collect::<Vec<_>>(),
     });

@@ -1,4 +1,4 @@
-//! `hearth simulate` and `hearth why-not`: where Pacemaker would run what a file of crm syntax describes, and what speaks
+//! `hearth simulate` and `hearth why-not`: where hearthd would run what a file of crm syntax describes, and what speaks
 //! against a node there or in the cluster that runs.
 
 mod json;
@@ -11,7 +11,7 @@ use crate::crm_file::{self, File};
 use crate::page::{Look, write_out};
 use crate::trouble::{Exit, Trouble};
 use clap::Args;
-use hearth_placement::{Placement, Refusal, Simulation, Step};
+use hearth_dryrun::{NOT_RUNNING, Placement, Simulation, Step, Unknown};
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
@@ -59,11 +59,11 @@ struct Outcome {
     failures: Vec<Failure>,
 }
 
-fn refused(refusal: Refusal, file: &File) -> Trouble {
-    match refusal {
-        Refusal::NoNode(name) => Trouble::new(Exit::Usage, format!("there is no node `{name}` in {}", file.name))
+fn refused(unknown: Unknown, file: &File) -> Trouble {
+    match unknown {
+        Unknown::Node(name) => Trouble::new(Exit::Usage, format!("there is no node `{name}` in {}", file.name))
             .help(format!("its nodes are: {}", file.assumed.nodes.join(" "))),
-        Refusal::NoResource(name) => {
+        Unknown::Resource(name) => {
             let names: Vec<&str> = file.model.primitives().take(20).map(|(_, member)| &*member.id.text).collect();
             Trouble::new(Exit::Usage, format!("there is no primitive `{name}` in {}", file.name))
                 .help(format!("the first are: {}", names.join(" ")))
@@ -71,20 +71,28 @@ fn refused(refusal: Refusal, file: &File) -> Trouble {
     }
 }
 
+/// Returns what the answer assumes.
+fn assumptions(file: &File, simulation: &Simulation) -> Vec<String> {
+    let too_large = "one placement without actions, because the configuration is too large to run";
+    file.assumed.said.iter().cloned().chain((!simulation.is_run()).then(|| too_large.to_owned())).collect()
+}
+
 /// Starts everything, then lets happen what was asked for.
-fn play<'a>(options: &SimulateOptions, file: &'a File) -> Result<(Simulation<'a>, Outcome), Trouble> {
-    let mut simulation = Simulation::start(&file.model, &file.assumed.nodes);
+fn play(options: &SimulateOptions, file: &File) -> Result<(Simulation, Outcome), Trouble> {
+    let mut simulation = file.start();
     if let Some(node) = &options.lost {
-        simulation.lose(node).map_err(|refusal| refused(refusal, file))?;
+        simulation.lose(node).map_err(|unknown| refused(unknown, file))?;
         simulation.settle();
     }
     let mut failures = Vec::new();
     for _ in 0..if options.failed.is_some() { 2 } else { 0 } {
         let resource = options.failed.as_deref().unwrap_or_default();
-        let Some(node) = simulation.fail(resource, 7).map_err(|refusal| refused(refusal, file))? else { break };
-        failures.push(Failure { node, placement: simulation.placement(), steps: simulation.steps().to_vec() });
+        let Some(node) = simulation.fail(resource, NOT_RUNNING).map_err(|unknown| refused(unknown, file))? else {
+            break;
+        };
+        failures.push(Failure { node, placement: simulation.placement(), steps: simulation.steps() });
     }
-    let outcome = Outcome { placement: simulation.placement(), steps: simulation.steps().to_vec(), failures };
+    let outcome = Outcome { placement: simulation.placement(), steps: simulation.steps(), failures };
     Ok((simulation, outcome))
 }
 
@@ -104,12 +112,12 @@ pub(crate) fn run(options: &SimulateOptions, look: &Look) -> Result<Exit, Troubl
 pub(crate) fn why_not(socket: &Path, options: &WhyNotOptions, look: &Look) -> Result<Exit, Trouble> {
     if let Some(path) = &options.config {
         let file = crm_file::read(path)?;
-        let simulation = Simulation::start(&file.model, &file.assumed.nodes);
+        let simulation = file.start();
         let placement = simulation.placement();
         let runs_on = |member: &str| -> Vec<String> {
             placement.get(member).into_iter().flat_map(|nodes| nodes.keys()).cloned().collect()
         };
-        write_out(&reasons::text(options, &file, &simulation.why(), runs_on, look)?)?;
+        write_out(&reasons::text(options, &file, &simulation.scores(), runs_on, look)?)?;
         return file.verdict();
     }
     let status = crate::status::fetch(socket, PATIENCE)?;

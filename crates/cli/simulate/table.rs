@@ -1,10 +1,11 @@
 //! The outcome for people: each resource with its node and what decided.
 
 use super::reasons::{held, source};
-use super::{Outcome, SimulateOptions};
+use super::{Outcome, SimulateOptions, assumptions};
 use crate::crm_file::File;
 use crate::page::{Look, Page, Tone};
-use hearth_placement::{Level, Placement, Role, Score, Simulation, State, Why};
+use hearth_dryrun::{Instance, Placement, Simulation, Step};
+use hearth_placement::{Level, Role, Score, Why};
 
 /// Steps that are shown; the JSON form has all.
 const STEPS: usize = 30;
@@ -13,8 +14,8 @@ const STEPS: usize = 30;
 fn nodes(placement: &Placement, name: &str) -> String {
     let Some(nodes) = placement.get(name).filter(|nodes| !nodes.is_empty()) else { return "-".to_owned() };
     let shown = nodes.iter().map(|(node, state)| match state {
-        State { is_blocked: true, .. } => format!("{node} (blocked)"),
-        State { role: Role::Promoted, .. } => format!("{node} (promoted)"),
+        Instance { is_blocked: true, .. } => format!("{node} (blocked)"),
+        Instance { role: Role::Promoted, .. } => format!("{node} (promoted)"),
         _ => node.clone(),
     });
     shown.collect::<Vec<_>>().join(", ")
@@ -52,24 +53,28 @@ fn reason(why: &Why, member: usize, placement: &Placement, name: &str, file: &Fi
 pub(super) fn text(
     options: &SimulateOptions,
     file: &File,
-    simulation: &Simulation<'_>,
+    simulation: &Simulation,
     outcome: &Outcome,
     look: &Look,
 ) -> String {
     let mut page = Page::new(look);
     let lost = options.lost.as_ref().map(|node| format!(" without {node}")).unwrap_or_default();
     let after = options.failed.as_ref().map(|name| format!(" after two failures of {name}")).unwrap_or_default();
-    page.line(Tone::Head, &format!("Pacemaker would run {} like this{lost}{after}:", file.name));
+    page.line(Tone::Head, &format!("hearthd would run {} like this{lost}{after}:", file.name));
     let names: Vec<&str> = file.model.primitives().map(|(_, member)| member.id.text.as_str()).collect();
     let width = names.iter().map(|name| name.len()).max().unwrap_or(0).min(40);
     let places = names.iter().map(|name| nodes(&outcome.placement, name).len()).max().unwrap_or(0).min(40);
-    for (unit, why) in file.model.units.iter().zip(simulation.why()) {
+    for (unit, why) in file.model.units.iter().zip(simulation.scores()) {
         for (member, primitive) in unit.members.iter().enumerate() {
             let name = &primitive.id.text;
             let at = nodes(&outcome.placement, name);
             let tone = if at == "-" { Tone::Warn } else { Tone::Good };
             page.put(&format!("  {name:<width$}  ")).tone(tone, &format!("{at:<places$}"));
-            page.put("  ").tone(Tone::Dim, &reason(&why, member, &outcome.placement, name, file)).end();
+            let reason = match unit.is_fence_device() {
+                true => "a fence device: every node can use it, and it only counts toward balancing".to_owned(),
+                false => reason(&why, member, &outcome.placement, name, file),
+            };
+            page.put("  ").tone(Tone::Dim, &reason).end();
         }
     }
     for (number, failure) in outcome.failures.iter().enumerate() {
@@ -81,14 +86,14 @@ pub(super) fn text(
         page.heading("What is done:");
         steps(&mut page, &outcome.steps);
     }
-    if !simulation.rests() {
-        page.line(Tone::Warn, "This never comes to rest: something in it wishes to be where it is not.");
+    if !simulation.is_settled() {
+        page.line(Tone::Warn, "The cluster does not settle: these constraints keep moving resources.");
     }
-    rest(&mut page, file);
+    rest(&mut page, file, &assumptions(file, simulation));
     page.text().to_owned()
 }
 
-fn steps(page: &mut Page, steps: &[hearth_placement::Step]) {
+fn steps(page: &mut Page, steps: &[Step]) {
     if steps.is_empty() {
         page.put("  nothing").end();
     }
@@ -99,7 +104,7 @@ fn steps(page: &mut Page, steps: &[hearth_placement::Step]) {
 }
 
 /// What was assumed, what hearthd does not do, and what is to be known.
-fn rest(page: &mut Page, file: &File) {
+fn rest(page: &mut Page, file: &File, assumed: &[String]) {
     let beyond = file.beyond_hearthd();
     if !beyond.is_empty() {
         page.heading("hearthd does not run this file yet:");
@@ -108,10 +113,10 @@ fn rest(page: &mut Page, file: &File) {
         page.line(Tone::Warn, &format!("  line {line}: {text}"));
     }
     let notes: Vec<_> = file.complaints.iter().filter(|(_, _, it)| it.level == Level::Note).collect();
-    if !notes.is_empty() || !file.assumed.said.is_empty() {
+    if !notes.is_empty() || !assumed.is_empty() {
         page.heading("To know:");
     }
-    for text in &file.assumed.said {
+    for text in assumed {
         page.put(&format!("  assumed: {text}")).end();
     }
     for (line, _, note) in notes {

@@ -4,7 +4,7 @@ pub(crate) mod crm;
 
 use crate::lex::{Word, boolean, place, whole};
 use crate::report::{Report, error, warning};
-use crate::span;
+use crate::{FileKind, Rules, span};
 use alloc::borrow::ToOwned;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -78,6 +78,11 @@ pub(crate) fn line(name: &Word<'_>, values: &[Word<'_>], report: &mut Report) ->
         return None;
     }
     Some(Line { says, of })
+}
+
+/// Returns the failure policy of resources.crm alone, in a cluster that can fence.
+pub fn failure_policy(rules: &Rules, groups: &[GroupSpec]) -> FailurePolicy {
+    FailurePolicy::new(Failing::default(), crm::settings(rules.model(), groups, &mut Report::new(FileKind::Crm)))
 }
 
 /// Combines the lines of ha.cf with `named`, the settings from resources.crm.

@@ -46,14 +46,16 @@ pub use budget::{
     fenced_within, pet_period, proven_after, self_fence_budget, serial_heartbeat, serial_move, slot_patience,
     slot_proof, speed_for, stop_budget, tiebreaker_every,
 };
-pub use crm::{crm_digest, other_device, with_devices_of, without_devices};
+pub use crm::{crm_digest, other_device, placeholder_groups, with_devices_of, without_devices};
 pub use digest::{digest, list_refusal, reload_refusals};
 pub use edit::ListChange;
+pub use failing::failure_policy;
 pub use haresources::{Handling, Parameter, REPLACED_AGENTS, ReplacedAgent, is_built_in, is_site_script};
 pub use hidden::Hidden;
 pub use letters::invisible;
 pub use paths::{kept_paths, path};
 pub use secret::{Secrets, masked, redacted, shown, spans};
+pub use size::fits_cluster_state;
 pub use source::*;
 pub use value::*;
 
@@ -84,7 +86,9 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     if let Some((text, model)) = crm.zip(model) {
         let reader =
             haresources::Reader::new(text, sources, who, &file.defaults, environment, &mut mounts, &mut devices);
-        rules = crm::resources(text, model, who, reader, &mut groups);
+        crm::resources(text, &model, who, reader, &mut groups);
+        // `model` lacks the fence devices, which count when resources are balanced.
+        rules = Rules::new(hearth_placement::read(text).0, crm_digest(text));
     }
     size::check(&groups, crm, &file.cluster.nodes, if rules.is_empty() { &mut resources } else { &mut devices });
     haresources::unchecked(&mut groups, &file.unchecked, sources.haresources.as_deref().unwrap_or(""), &mut main);

@@ -31,6 +31,19 @@ fn group_bytes(group: &GroupSpec, node: usize, node_count: usize) -> usize {
     encoded(group) + group.resources.iter().map(state).sum::<usize>()
 }
 
+/// Returns true if the cluster state can hold these groups.
+pub fn fits_cluster_state(groups: &[GroupSpec], nodes: &[NodeName]) -> bool {
+    let (needed, capacity) = needed_and_capacity(groups, nodes);
+    needed <= capacity
+}
+
+/// Returns the bytes that the groups take, and the bytes that are available for them.
+fn needed_and_capacity(groups: &[GroupSpec], nodes: &[NodeName]) -> (usize, usize) {
+    let node = nodes.iter().map(|name| name.as_str().len()).max().unwrap_or(0);
+    let needed = groups.iter().map(|group| group_bytes(group, node, nodes.len().max(2))).sum();
+    (needed, MESSAGE_BYTES.saturating_sub(HEADER_BYTES + nodes.len() * NODE_BYTES))
+}
+
 /// Reports an error if the groups, with `crm` as the text of resources.crm, do not fit. A single node sends nothing.
 pub(crate) fn check(groups: &[GroupSpec], crm: Option<&str>, nodes: &[NodeName], report: &mut Report) {
     if nodes.len() < 2 {
@@ -41,10 +54,8 @@ pub(crate) fn check(groups: &[GroupSpec], crm: Option<&str>, nodes: &[NodeName],
         let title = format!("`hearth configure` cannot distribute a file of more than {} KiB", SOURCE_BYTES >> 10);
         report.push(note("long-file", None, title).help("copy changes to every node, and run `hearth reload` on each"));
     }
-    let node = nodes.iter().map(|name| name.as_str().len()).max().unwrap_or(0);
-    let total = groups.iter().map(|group| group_bytes(group, node, nodes.len())).sum::<usize>()
-        + source.as_ref().map_or(0, encoded);
-    let capacity = MESSAGE_BYTES.saturating_sub(HEADER_BYTES + nodes.len() * NODE_BYTES);
+    let (needed, capacity) = needed_and_capacity(groups, nodes);
+    let total = needed + source.as_ref().map_or(0, encoded);
     if total <= capacity {
         return;
     }

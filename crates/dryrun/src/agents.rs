@@ -1,7 +1,7 @@
 //! Scripted agents: every action succeeds, and probes and monitors report what the actions have left.
 
 use crate::CanReload;
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_cib::{Record, ResourceState};
@@ -9,6 +9,8 @@ use hearth_types::{NodeName, OpAction, OpOutcome, OpRequest, ResourceKind, Resou
 
 /// The exit code of a reload that the agent does not support.
 const UNIMPLEMENTED: i32 = 3;
+/// The exit code of a monitor that finds its resource stopped.
+pub const NOT_RUNNING: i32 = 7;
 
 /// What an agent recognises as the same service. It outlasts a change of the resource's id, such as from primitive to clone.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,6 +38,8 @@ impl Service {
 pub(crate) struct Agents {
     node: NodeName,
     running: BTreeSet<Service>,
+    /// The exit code of the next monitor of a service that is running but unhealthy.
+    faults: BTreeMap<Service, i32>,
 }
 
 impl Agents {
@@ -45,7 +49,8 @@ impl Agents {
         let active = record
             .active_on(node)
             .filter(|id| record.states.get(&((*id).clone(), node.clone())).is_some_and(is_active));
-        Agents { node: node.clone(), running: active.filter_map(|id| record.spec(id)).map(Service::of).collect() }
+        let running = active.filter_map(|id| record.spec(id)).map(Service::of).collect();
+        Agents { node: node.clone(), running, faults: BTreeMap::new() }
     }
 
     pub(crate) fn is_running(&self, spec: &ResourceSpec) -> bool {
@@ -56,10 +61,21 @@ impl Agents {
         self.running.remove(&Service::of(spec));
     }
 
+    /// Lets the next monitor of a resource exit with `code`.
+    pub(crate) fn fail(&mut self, spec: &ResourceSpec, code: i32) {
+        match code {
+            NOT_RUNNING => self.crash(spec),
+            _ => drop(self.faults.insert(Service::of(spec), code)),
+        }
+    }
+
     /// Carries out a request. Returns its outcome, and whether the real runner would have called the agent.
     pub(crate) fn run(&mut self, request: &OpRequest, can_reload: CanReload<'_>) -> (OpOutcome, bool) {
         let spec = &request.resource;
         let is_local = !spec.is_copy_of_another(self.node.as_str());
+        if let Some(code) = self.faults.remove(&Service::of(spec)).filter(|_| request.action == OpAction::Monitor) {
+            return (OpOutcome::Failed { code: Some(code), message: String::new() }, true);
+        }
         match request.action {
             OpAction::Probe | OpAction::Monitor if !self.is_running(spec) => return (OpOutcome::NotRunning, is_local),
             OpAction::Reload if !can_reload(spec, &request.options.changed) => {

@@ -2,18 +2,19 @@
 
 use crate::agents::Agents;
 use crate::{Call, CanReload, Event, State, Trace};
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::time::Duration;
 use hearth_cib::{AttributeChange, Entry, Holder, Record, Rejection, Report};
 use hearth_config::Config;
 use hearth_executor::{Executor, ExecutorInput, ExecutorOutput, Rights};
 use hearth_graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
-use hearth_scheduler::{Alive, plan_for};
+use hearth_scheduler::{Alive, Course};
 use hearth_types::{
-    Incarnation, Index, NodeName, OpAction, OpRequest, OpResult, ResourceSpec, Timestamp, copy_name, plain_name,
-    promoted_name,
+    Incarnation, Index, NodeName, OnFail, OpAction, OpRequest, OpResult, ResourceId, ResourceSpec, Timestamp,
+    copy_name, plain_name, promoted_name,
 };
 
 /// The duration of every operation.
@@ -24,8 +25,9 @@ const QUIET: Duration = Duration::from_secs(3);
 const ACTIONS_PER_RESOURCE: usize = 32;
 /// The number of exchanges between planner and executors, without any operation, after which the same holds.
 const EXCHANGES: usize = 1000;
+
 /// The promotion score of a newly started instance. It is low, so that it displaces no instance that has a real score.
-const ASSUMED_SCORE: &str = "1";
+const ASSUMED_SCORE: i32 = 1;
 
 struct Node {
     name: NodeName,
@@ -37,47 +39,103 @@ struct Node {
 }
 
 pub(crate) struct Cluster<'a> {
-    record: Record,
-    alive: Alive,
+    pub(crate) record: Record,
+    pub(crate) alive: Alive,
+    /// The promotion score that the agent of each primitive reports when an instance starts.
+    pub(crate) scores: BTreeMap<String, i32>,
+    /// The same for all other primitives; `None` if they report none.
+    pub(crate) default_score: Option<i32>,
+    course: Course,
     nodes: Vec<Node>,
     can_reload: CanReload<'a>,
     now: Timestamp,
     /// The last entry that the planner and the executors have seen.
     seen: Option<Index>,
     event: usize,
-    trace: Trace,
+    pub(crate) trace: Trace,
 }
 
 impl<'a> Cluster<'a> {
     /// Creates an executor for each live member and lets it probe, which is how a restarted daemon adopts what is running.
     pub(crate) fn new(state: &State, can_reload: CanReload<'a>) -> Cluster<'a> {
-        let record = state.record.clone();
-        let members =
-            record.nodes.iter().filter(|(name, _)| record.is_admitted(name) && state.alive.alive.contains(*name));
-        let nodes = members.map(|(name, node)| Node {
-            name: name.clone(),
-            incarnation: node.incarnation,
-            executor: Executor::new(name.clone(), node.incarnation),
-            agents: Agents::new(name, &record),
-            operations: Vec::new(),
-        });
         let (rules, graph) = (state.rules.clone(), Graph::compile(state.rules.model()));
-        let alive = Alive { rules, graph, failing: state.failing.clone(), ..state.alive.clone() };
-        let (nodes, trace) = (nodes.collect(), Trace { is_settled: true, ..Trace::default() });
-        let mut cluster =
-            Cluster { record, alive, nodes, can_reload, now: Timestamp::ZERO, seen: None, event: 0, trace };
-        cluster.broadcast_configuration();
-        let is_probing = |node: &Node| node.operations.iter().any(|request| request.action == OpAction::Probe);
-        while cluster.nodes.iter().any(is_probing) {
-            cluster.finish_operations();
-        }
-        cluster.broadcast(&ExecutorInput::Rights(Rights {
-            keep: true,
-            start: true,
-            only_again: false,
-            not_after: None,
-        }));
+        let mut cluster = Cluster {
+            record: state.record.clone(),
+            alive: Alive { rules, graph, failing: state.failing.clone(), ..state.alive.clone() },
+            scores: BTreeMap::new(),
+            default_score: Some(ASSUMED_SCORE),
+            course: Course::default(),
+            nodes: Vec::new(),
+            can_reload,
+            now: Timestamp::ZERO,
+            seen: None,
+            event: 0,
+            trace: Trace { is_settled: true, ..Trace::default() },
+        };
+        let members = state.alive.alive.iter().filter(|name| state.record.is_admitted(name));
+        cluster.start_daemons(members);
         cluster
+    }
+
+    fn start_daemons<'n>(&mut self, members: impl Iterator<Item = &'n NodeName>) {
+        for name in members {
+            let incarnation = self.record.nodes[name].incarnation;
+            let (executor, agents) = (Executor::new(name.clone(), incarnation), Agents::new(name, &self.record));
+            self.nodes.push(Node { name: name.clone(), incarnation, executor, agents, operations: Vec::new() });
+        }
+        self.broadcast_configuration();
+        let is_probing = |node: &Node| node.operations.iter().any(|request| request.action == OpAction::Probe);
+        while self.nodes.iter().any(is_probing) {
+            self.finish_operations();
+        }
+        self.broadcast(&ExecutorInput::Rights(Rights { keep: true, start: true, only_again: false, not_after: None }));
+    }
+
+    /// Turns a node off, and records that it was lost and fenced.
+    pub(crate) fn lose(&mut self, name: &NodeName) {
+        let Some(admission) = self.record.nodes.get(name).map(|node| node.admission) else { return };
+        self.nodes.retain(|node| node.name != *name);
+        self.alive.alive.remove(name);
+        self.submit(&Entry::Lost { node: name.clone(), admission });
+        let upto = self.record.applied;
+        self.submit(&Entry::Fenced { node: name.clone(), admission, how: "assumed".into(), upto, request: None });
+    }
+
+    /// Starts a node that was lost.
+    pub(crate) fn join(&mut self, name: &NodeName) {
+        let known = self.record.nodes.get(name).and_then(|node| Some((node.identity?, node.incarnation)));
+        let Some((identity, last)) = known.filter(|_| self.alive.alive.insert(name.clone())) else { return };
+        self.submit(&Entry::Admit { node: name.clone(), identity, incarnation: Incarnation(last.0 + 1) });
+        self.start_daemons([name].into_iter());
+    }
+
+    /// Lets the monitor of a resource exit with `code`, and advances the time until that monitor is due.
+    pub(crate) fn fail(&mut self, spec: &ResourceSpec, on: &NodeName, code: i32) {
+        self.nodes.iter_mut().filter(|node| node.name == *on).for_each(|node| node.agents.fail(spec, code));
+        let operations = self.alive.graph.operations(spec);
+        let delays = operations.iter().flat_map(|it| it.explicit_monitors()).map(|monitor| monitor.start_delay);
+        let interval = operations.map_or(spec.monitor, |operations| operations.applied_to(spec).monitor);
+        self.now = self.now + interval.unwrap_or_default() + delays.max().unwrap_or_default();
+    }
+
+    /// Sets attributes of a node, as its agents would.
+    pub(crate) fn set_attributes(&mut self, name: &NodeName, values: impl Iterator<Item = (String, String)>) {
+        let Some(incarnation) = self.nodes.iter().find(|node| node.name == *name).map(|node| node.incarnation) else {
+            return;
+        };
+        let change =
+            |(attribute, value)| AttributeChange { of: Holder::Run(name.clone()), name: attribute, value: Some(value) };
+        let changes: Vec<AttributeChange> = values.map(change).collect();
+        let number = self.record.attributes.said_by(name, incarnation) + 1;
+        if !changes.is_empty() {
+            self.submit(&Entry::Attributes { node: name.clone(), incarnation, number, changes });
+        }
+    }
+
+    /// Returns true if a resource is running on a node, and the cluster state knows that.
+    pub(crate) fn is_running(&self, spec: &ResourceSpec, name: &NodeName) -> bool {
+        self.record.flag(&spec.id, name).is_some()
+            && self.nodes.iter().any(|node| node.name == *name && node.agents.is_running(spec))
     }
 
     /// Applies an event and runs until the cluster has settled.
@@ -99,13 +157,13 @@ impl<'a> Cluster<'a> {
     }
 
     pub(crate) fn finish(mut self) -> Trace {
-        for spec in self.record.model.resources().map(|(_, spec)| spec).chain(self.record.orphans.values()) {
-            let is_active =
-                |node: &&Node| node.agents.is_running(spec) && self.record.flag(&spec.id, &node.name).is_some();
-            for node in self.nodes.iter().filter(is_active) {
-                self.trace.placement.entry(spec.id.clone()).or_default().insert(node.name.clone());
+        let mut placement: BTreeMap<_, BTreeSet<NodeName>> = BTreeMap::new();
+        for (id, node) in self.record.may_be_active.keys() {
+            if self.record.spec(id).is_some_and(|spec| self.is_running(spec, node)) {
+                placement.entry(id.clone()).or_default().insert(node.clone());
             }
         }
+        self.trace.placement = placement;
         self.trace
     }
 
@@ -163,12 +221,24 @@ impl<'a> Cluster<'a> {
             if self.seen.replace(self.record.applied) == Some(self.record.applied) {
                 return true;
             }
+            self.fence_after_failures();
             self.broadcast(&ExecutorInput::RecordChanged(&self.record.clone()));
-            for planned in plan_for(&self.record, &self.alive, self.record.model.groups.iter().map(|group| &group.id)) {
+            let all = || self.record.model.groups.iter().map(|group| group.id.clone()).collect();
+            let concerned = self.course.follow(&self.record, &self.alive).unwrap_or_else(all);
+            for planned in self.course.plan_for(&concerned) {
                 self.submit(&planned.entry);
             }
         }
         false
+    }
+
+    /// Fences each node on which an operation with `on-fail=fence` has failed.
+    fn fence_after_failures(&mut self) {
+        let is_fatal = |(id, node, action): &&(ResourceId, NodeName, OpAction)| {
+            self.alive.failing.response(id, *action) == OnFail::Fence && self.record.is_admitted(node)
+        };
+        let nodes: BTreeSet<NodeName> = self.record.failures.keys().filter(is_fatal).map(|key| key.1.clone()).collect();
+        nodes.iter().for_each(|node| self.lose(node));
     }
 
     /// Ends all operations that have begun. Returns how many of them were neither probes nor monitors.
@@ -217,11 +287,9 @@ impl<'a> Cluster<'a> {
             // This agent reports no scores.
             return;
         }
-        let Node { name: node, incarnation, .. } = &self.nodes[index];
-        let (of, value) = (Holder::Run(node.clone()), Some(ASSUMED_SCORE.into()));
-        let changes = [AttributeChange { of, name: format!("master-{name}"), value }].into();
-        let number = self.record.attributes.said_by(node, *incarnation) + 1;
-        self.submit(&Entry::Attributes { node: node.clone(), incarnation: *incarnation, number, changes });
+        let Some(score) = self.scores.get(name).copied().or(self.default_score) else { return };
+        let node = self.nodes[index].name.clone();
+        self.set_attributes(&node, [(format!("master-{name}"), score.to_string())].into_iter());
         self.trace.assumed_scores.insert(name.into());
     }
 

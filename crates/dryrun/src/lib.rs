@@ -1,8 +1,8 @@
 //! Predicts what the daemons will do, by running their own code against scripted agents.
 //!
 //! [`dry_run`] connects [`Record::apply`], the planner and one executor per node. It has no rules of its own about what starts or
-//! stops. It assumes that every operation succeeds and takes the same time, that no node fails, and that a running resource was
-//! started with the definition in the cluster state. It leaves out clone notifications and fencing.
+//! stops. It assumes that every operation succeeds and takes the same time, and that a running resource was
+//! started with the definition in the cluster state. It leaves out clone notifications, and fencing always succeeds at once.
 #![no_std]
 #![forbid(unsafe_code)]
 
@@ -10,6 +10,7 @@ extern crate alloc;
 
 mod agents;
 mod cluster;
+mod simulation;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -24,6 +25,9 @@ use hearth_types::{
     ResourceId, ResourceSpec, plain_name,
 };
 use serde::Deserialize;
+
+pub use agents::NOT_RUNNING;
+pub use simulation::{Instance, Placement, Simulation, Step, Unknown};
 
 /// The state from which a dry run begins. A daemon sends it as JSON in reply to the control request `state`.
 #[derive(Clone, Debug, Deserialize)]

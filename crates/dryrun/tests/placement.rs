@@ -32,3 +32,20 @@ fn only_exempt_resources_stay_on_a_red_node() {
     assert_eq!(actions(&[crm, &crm.replace("green", "yellow")]), "");
     assert_eq!(actions(&[crm, &crm.replace("green", "red")]), "stop web a, start web b");
 }
+
+/// Harm: the dependent waits for ever for an instance on its own node, where the predecessor is banned.
+#[test]
+fn any_instance_satisfies_an_interleaved_order_with_require_all_false() {
+    let crm = "primitive x Dummy\nclone xs x\nprimitive y Dummy\nclone ys y meta interleave=true\n\
+               location l xs -inf: b\nlocation m ys -inf: a\norder o Mandatory: xs ys require-all=false\n";
+    assert_eq!(actions(&[crm]), "start x a, start y b");
+}
+
+/// Harm: an upgrade, or a new fence device, moves a healthy service only to balance the count.
+#[test]
+fn a_fence_device_counts_for_a_start_and_moves_nothing() {
+    let (device, web) = ("primitive f stonith:fence_pdu params pcmk_host_list=a,b\n", "primitive web Dummy\n");
+    assert_eq!(actions(&[web]), "start web a");
+    assert_eq!(actions(&[&format!("{device}{web}")]), "start web b");
+    assert_eq!(actions(&[web, &format!("{device}{web}")]), "");
+}

@@ -129,14 +129,15 @@ impl<'a> Compiler<'a> {
 
     /// Returns true if `then` needs the instance of `first` on its own node. A unit that is no clone has only one instance, so
     /// the question does not arise.
-    fn needs_local_instance(&mut self, first: UnitRole, then: UnitRole) -> bool {
+    fn needs_local_instance(&mut self, first: UnitRole, then: UnitRole, is_choice: bool) -> bool {
         let (units, defaults) = (&self.model.units, &self.model.defaults);
         if units[first.0].clone.is_none() {
             return false;
         }
         let is_interleaved = units[then.0].clone.is_some() && units[then.0].meta(defaults).interleave == Some(true);
         // An instance that waits for a promotion elsewhere may run beside any instance.
-        let counts_instances = units[first.0].meta(defaults).min_instances.is_some_and(|min| min > 0);
+        // `require-all=false` and `clone-min` count the instances of all nodes.
+        let counts_instances = is_choice || units[first.0].meta(defaults).min_instances.is_some_and(|min| min > 0);
         if is_interleaved && !first.1 && !counts_instances {
             return true;
         }
@@ -174,7 +175,8 @@ impl<'a> Compiler<'a> {
     }
 
     fn add(&mut self, first: End, then: End, strength: Strength, propagates: bool) {
-        let same_node = first.action == Action::Start && self.needs_local_instance(first.unit, then.unit);
+        let same_node = first.action == Action::Start
+            && self.needs_local_instance(first.unit, then.unit, matches!(strength, Strength::AnyOf(_)));
         let edge = Edge { other: self.member_of(first, true), action: first.action, strength, same_node, propagates };
         self.waits.push((self.member_of(then, false), then.action, edge));
     }

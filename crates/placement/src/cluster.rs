@@ -3,7 +3,6 @@
 use crate::model::{Action, Constraint, Kind as OrderKind, Model, Node, Order, Role, Target, Unit};
 use crate::pairs::After;
 use crate::score::{INFINITY, Score};
-use crate::waits::Wait;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec;
@@ -91,8 +90,8 @@ pub(crate) struct Piece {
     /// Its first item; those of its members follow.
     pub(crate) item: usize,
     pub(crate) is_clone: bool,
+    pub(crate) is_device: bool,
     pub(crate) interleave: bool,
-    pub(crate) unique: bool,
     pub(crate) promotable: bool,
     pub(crate) may_promote: bool,
     pub(crate) priority: i32,
@@ -140,10 +139,6 @@ pub(crate) struct Cluster<'a> {
     pub(crate) turns: Vec<Needs>,
     /// Whose stop or demotion comes before that of whom, whatever their starts say.
     pub(crate) ends: Vec<Needs>,
-    /// Who starts only when another has, if both are to start.
-    pub(crate) waits: Vec<Wait>,
-    /// Who stops only when that one has started or been promoted.
-    pub(crate) holds: Vec<(Place, bool, Place)>,
     /// By primitive and node: the agent's score for promotion, where it has set one.
     pub(crate) promotion: Vec<Vec<Option<i32>>>,
     /// What else agents have set: attribute, then node.
@@ -174,8 +169,6 @@ impl<'a> Cluster<'a> {
             needs: Vec::new(),
             turns: Vec::new(),
             ends: Vec::new(),
-            waits: Vec::new(),
-            holds: Vec::new(),
             promotion: Vec::new(),
             learned: BTreeMap::new(),
             places,
@@ -202,7 +195,7 @@ impl<'a> Cluster<'a> {
                 let sticky = own.stickiness.map_or(i32::from(unit.clone.is_some()), Score::value);
                 let mut traits =
                     Traits { priority: own.priority.unwrap_or_default().value(), sticky, needs: Vec::new() };
-                for (name, amount) in &member.needs {
+                for (name, amount) in member.needs.iter().filter(|_| !unit.is_fence_device()) {
                     let next = kinds.len();
                     traits.needs.push((*kinds.entry(name.as_str()).or_insert(next), *amount));
                 }
@@ -215,11 +208,11 @@ impl<'a> Cluster<'a> {
                 members,
                 item,
                 is_clone,
+                is_device: unit.is_fence_device(),
                 interleave: meta.interleave == Some(true),
-                unique: meta.unique == Some(true),
                 promotable: is_clone && promotable,
                 may_promote: meta.target != Some(Target::Unpromoted),
-                priority: meta.priority.unwrap_or_default().value(),
+                priority: if unit.is_fence_device() { defaults } else { &meta }.priority.unwrap_or_default().value(),
                 copies: meta.copies.map_or(self.nodes.len(), |copies| copies as usize),
                 min_instances: meta.min_instances.filter(|_| is_clone).unwrap_or(0) as usize,
                 // Copies that are all alike cannot be told apart on one node.
@@ -276,9 +269,14 @@ impl<'a> Cluster<'a> {
 
     fn constraints(&mut self) {
         let model = self.model;
-        let (mut names, mut items) = (BTreeMap::new(), BTreeMap::new());
+        // Of all constraints, only locations apply to fence devices.
+        let (mut names, mut items, mut devices) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         for (at, unit) in model.units.iter().enumerate() {
             let piece = &self.pieces[at];
+            if piece.is_device {
+                devices.extend(unit.names().map(|name| (name.text.as_str(), piece.item)));
+                continue;
+            }
             for name in unit.names() {
                 names.insert(name.text.as_str(), (at, None));
                 items.insert(name.text.as_str(), piece.item);
@@ -293,7 +291,9 @@ impl<'a> Cluster<'a> {
         for (constraint, written) in model.constraints.iter().enumerate() {
             match written {
                 Constraint::Location(location) => {
-                    for item in location.of.iter().filter_map(|name| items.get(name.text.as_str())) {
+                    for item in
+                        location.of.iter().filter_map(|name| items.get(&*name.text).or(devices.get(&*name.text)))
+                    {
                         self.items[*item].locations.push(constraint);
                     }
                 }
@@ -324,9 +324,8 @@ impl<'a> Cluster<'a> {
                     let backwards = |action| matches!(action, Action::Stop | Action::Demote);
                     let (first, then) = (names.get(pair.first.text.as_str()), names.get(pair.then.text.as_str()));
                     let (Some(first), Some(then)) = (first, then) else { return };
-                    self.waits.extend(wait(order, &pair, *first, *then));
-                    if !backwards(pair.action) && backwards(pair.then_action) && order.is_strict() {
-                        self.holds.push((*first, pair.action == Action::Promote, *then));
+                    if let Some(unit) = starts_first(order, &pair, *first, *then) {
+                        self.pieces[unit].comes_first = true;
                     }
                     if backwards(pair.action) && backwards(pair.then_action) {
                         let (promoted, then_promoted) =
@@ -345,9 +344,6 @@ impl<'a> Cluster<'a> {
                     }
                 }),
             }
-        }
-        for wait in self.waits.iter().filter(|wait| !wait.first.1) {
-            self.pieces[wait.first.0].comes_first = true;
         }
         for group in 0..self.items.len() {
             let parts = self.items[group].parts.clone();
@@ -439,8 +435,8 @@ impl<'a> Cluster<'a> {
     }
 }
 
-/// What an order says of two starts. Stops in one order mean starts in the other.
-fn wait(order: &Order, pair: &After<'_>, first: Place, then: Place) -> Option<Wait> {
+/// Returns the unit whose start another start or promotion waits for. An order of stops implies the reverse order of starts.
+fn starts_first(order: &Order, pair: &After<'_>, first: Place, then: Place) -> Option<usize> {
     let (start, promote) = (matches!(pair.action, Action::Start | Action::Promote), Action::Promote);
     let is_back =
         matches!((pair.action, pair.then_action), (Action::Stop | Action::Demote, Action::Stop | Action::Demote));
@@ -454,6 +450,5 @@ fn wait(order: &Order, pair: &After<'_>, first: Place, then: Place) -> Option<Wa
     if first.0.0 == then.0.0 && first.0.1.zip(then.0.1).is_some_and(|(first, then)| first < then) {
         return None;
     }
-    let is_firm = order.kind != OrderKind::Optional;
-    Some(Wait { first: (first.0.0, first.1), then: (then.0.0, then.1), is_firm })
+    (!first.1).then_some(first.0.0)
 }

@@ -1,6 +1,7 @@
 //! What a file leaves open and a simulation has to assume: nodes, and whether anything can be fenced.
 
-use crate::model::{Agent, Constraint, Meta, Model, Name, OnFail, Primitive, Unit, Wish};
+use crate::model::{Agent, Constraint, Meta, Model, Name, OnFail, Primitive, Rule, Test, Unit, Wish, Worth};
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
@@ -79,4 +80,41 @@ fn guessed(model: &Model, text: &str) -> Vec<String> {
         }
     }
     names
+}
+
+/// Returns the attributes that rules test, each with the value that its agent is assumed to set: for `ping` the value if all
+/// hosts answer, and otherwise 1.
+pub fn assumed_attributes(model: &Model) -> BTreeMap<String, String> {
+    fn of<'a>(rule: &'a Rule, names: &mut BTreeSet<&'a str>) {
+        if let Worth::Attribute(name) = &rule.worth {
+            names.insert(name);
+        }
+        for test in &rule.tests {
+            match test {
+                Test::Rule(inner) => of(inner, names),
+                Test::Date(_) => {}
+                Test::Defined(name, _) | Test::Compare { attribute: name, .. } => _ = names.insert(name),
+            }
+        }
+    }
+    let mut names = BTreeSet::new();
+    for constraint in &model.constraints {
+        let Constraint::Location(location) = constraint else { continue };
+        for wish in &location.wishes {
+            if let Wish::Rule(rule) = wish {
+                of(rule, &mut names);
+            }
+        }
+    }
+    names.retain(|name| !name.starts_with('#'));
+    let mut values: BTreeMap<String, String> = names.iter().map(|name| (name.to_string(), "1".to_string())).collect();
+    for (_, member) in model.primitives().filter(|(_, member)| matches!(&*member.agent.name, "ping" | "pingd")) {
+        let param = |name: &str| member.params.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str());
+        let hosts = param("host_list").unwrap_or("x").split_whitespace().count() as i64;
+        let each: i64 = param("multiplier").and_then(|text| text.parse().ok()).unwrap_or(1);
+        if let Some(value) = values.get_mut(param("name").unwrap_or("pingd")) {
+            *value = format!("{}", each.saturating_mul(hosts));
+        }
+    }
+    values
 }

@@ -66,9 +66,6 @@ pub(crate) fn settle(placing: &mut Placing<'_>) -> (Vec<Running>, Vec<Option<Dow
     for (member, _) in down.iter().enumerate().filter(|(_, down)| down.is_some()) {
         running[member].clear();
     }
-    for (member, _) in &placing.facts.blocked {
-        running[*member].clone_from(&placing.facts.now[*member]);
-    }
     (running, down)
 }
 
@@ -76,11 +73,9 @@ impl Orders<'_, '_> {
     fn runs(&self, (unit, member): (usize, Option<usize>), promoted: bool) -> bool {
         let members = self.placing.cluster.pieces[unit].members.clone();
         let members = member.map_or(members, |member| member..member + 1);
-        let is_blocked = |member: usize, node: usize| self.placing.facts.blocked.contains(&(member, node));
         let needed = self.placing.cluster.pieces[unit].min_instances.max(1);
         let is_there = |member: usize| {
-            let counts =
-                |(node, is_promoted): &&(usize, bool)| (*is_promoted || !promoted) && !is_blocked(member, *node);
+            let counts = |(_, is_promoted): &&(usize, bool)| *is_promoted || !promoted;
             self.running[member].iter().filter(counts).count() >= needed
         };
         members.into_iter().all(|member| self.down[member].is_none() && is_there(member))
@@ -161,14 +156,12 @@ impl Orders<'_, '_> {
     fn spread(&mut self, unit: usize) {
         let cluster = self.placing.cluster;
         let piece = &cluster.pieces[unit];
-        let (mut is_broken, blocked) = (false, &self.placing.facts.blocked);
+        let mut is_broken = false;
         for member in piece.members.clone() {
             is_broken |= self.down[member].is_some();
             if is_broken && self.down[member].is_none() {
                 self.down[member] = Some(Down::Member);
             }
-            // What has failed and is left alone stays; nothing behind it does.
-            is_broken |= !piece.is_clone && blocked.range((member, 0)..(member + 1, 0)).next().is_some();
         }
         for at in core::mem::take(&mut self.first[unit]) {
             let needs = cluster.needs[at];
@@ -185,12 +178,11 @@ impl Orders<'_, '_> {
             self.block_followers(unit, |edge| edge.leader_role == Some(Role::Promoted));
         }
         // Who should start and cannot takes along who must follow it.
-        let blocked = &self.placing.facts.blocked;
         let is_stuck = |member: usize| match self.down[member] {
             Some(Down::After(_)) => true,
             _ if piece.is_clone || !piece.comes_first => false,
             Some(_) => true,
-            None => self.running[member].is_empty() || blocked.range((member, 0)..(member + 1, 0)).next().is_some(),
+            None => self.running[member].is_empty(),
         };
         if cluster.items[piece.item].kind != Kind::Group && piece.members.clone().all(is_stuck) {
             self.block_followers(unit, |_| true);

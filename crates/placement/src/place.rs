@@ -7,7 +7,8 @@ mod wishes;
 
 use crate::cluster::{Cluster, Edge, Item, Kind, Ties};
 use crate::model::{Role, Strategy};
-use crate::score::{INFINITY, add};
+use crate::rank::Rank;
+use crate::score::{INFINITY, Score, add};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
@@ -24,17 +25,10 @@ pub(crate) struct Facts {
     pub(crate) now: Vec<Running>,
     /// Primitive and node: closed by its failures.
     pub(crate) closed: BTreeSet<(usize, usize)>,
-    /// Primitive and node: failed, and no hand touches it any more.
-    pub(crate) blocked: BTreeSet<(usize, usize)>,
-    /// Primitive and node: has just failed there.
-    pub(crate) failed: BTreeSet<(usize, usize)>,
     /// Unit and node: what somebody asked for.
     pub(crate) asked: BTreeMap<(usize, usize), i32>,
     /// The same of the promoted role, where that is possible at all.
     pub(crate) asked_promoted: BTreeMap<(usize, usize), i32>,
-    /// True if an instance of a cloned group that prefers another node waits until the instances there have kept their places.
-    /// Pacemaker 2.1.5 does not do that, and then puts two instances on one node.
-    pub(crate) keeps_groups_apart: bool,
 }
 
 /// What changed the score of a node.
@@ -125,6 +119,8 @@ pub(crate) struct Placing<'a> {
     patience: usize,
     /// How many primitives each node has got.
     load: Vec<usize>,
+    /// The same without fence devices.
+    service_load: Vec<usize>,
     room: Vec<Vec<i64>>,
     strategy: Strategy,
     pub(crate) story: Option<Story>,
@@ -146,6 +142,7 @@ impl<'a> Placing<'a> {
             // Each costs as much as there are nodes.
             patience: (100_000 + 100 * units) * 16 / width.max(16),
             load: vec![0; width],
+            service_load: vec![0; width],
             room: cluster.room.clone(),
             strategy: cluster.model.properties.strategy,
             story: is_told.then(|| vec![Vec::new(); units]),
@@ -312,8 +309,7 @@ impl<'a> Placing<'a> {
             self.row_mut(item).fill(-INFINITY);
         }
         let now = self.now(item);
-        let is_blocked = now.is_some_and(|node| self.facts.blocked.contains(&(member, node)));
-        if self.cluster.unmanaged[member] || is_blocked {
+        if self.cluster.unmanaged[member] {
             self.settle(item, now, true);
         } else if !self.states[item].is_placed {
             let roomiest = self.close_full_nodes(item);
@@ -336,8 +332,13 @@ impl<'a> Placing<'a> {
     /// The best node for a primitive; `prefer`, if that one is as good.
     fn best(&self, item: usize, now: Option<usize>, prefer: Option<usize>) -> Option<usize> {
         let row = self.row(item);
-        let better = |best: usize, node: usize| if self.precedes(row, node, best, now) { node } else { best };
-        let best = (0..self.width).filter(|node| self.facts.up[*node]).reduce(better)?;
+        let best_by = |load: &[usize]| {
+            let better =
+                |best: usize, node: usize| if self.precedes_by(load, row, node, best, now) { node } else { best };
+            (0..self.width).filter(|node| self.facts.up[*node]).reduce(better)
+        };
+        // Fence devices count as they do in Pacemaker, but they are no reason to move a running resource.
+        let best = now.filter(|_| best_by(&self.service_load) == now).or_else(|| best_by(&self.load))?;
         if let Some(node) = prefer.filter(|node| row[*node] >= row[best] && row[*node] >= 0) {
             return Some(node);
         }
@@ -347,19 +348,23 @@ impl<'a> Placing<'a> {
 
     /// Whether a node comes before another: by score, room, load, and name.
     fn precedes(&self, row: &[i32], node: usize, other: usize, now: Option<usize>) -> bool {
+        self.precedes_by(&self.load, row, node, other, now)
+    }
+
+    fn precedes_by(&self, load: &[usize], row: &[i32], node: usize, other: usize, now: Option<usize>) -> bool {
         let score = |node: usize| if self.facts.up[node] { row[node] } else { -INFINITY };
         let more_room = match self.strategy {
             Strategy::Balanced if score(node) == score(other) => room::against(&self.room[node], &self.room[other]),
             _ => 0,
         };
-        let key = |node: usize, room: i64| {
-            let (load, is_away) = match self.strategy {
-                Strategy::Minimal => (0, false),
-                _ => (self.load[node], now != Some(node)),
-            };
-            (-score(node), -room, load, is_away, self.cluster.rank[node])
+        let rank = |node: usize| {
+            let (score, order) = (Score::new(score(node).into()), self.cluster.rank[node]);
+            match self.strategy {
+                Strategy::Minimal => Rank::new(score, 0, false, order),
+                _ => Rank::new(score, load[node], now == Some(node), order),
+            }
         };
-        key(node, more_room) < key(other, 0)
+        if more_room == 0 { rank(node) < rank(other) } else { more_room > 0 }
     }
 
     /// Gives a primitive its node; one that is not allowed only if it is `forced`.
@@ -388,6 +393,9 @@ impl<'a> Placing<'a> {
     fn take(&mut self, item: usize, node: usize, times: i64) {
         let member = self.item(item).members.start;
         self.load[node] = self.load[node].saturating_add_signed(times as isize);
+        if !self.cluster.pieces[self.item(item).unit].is_device {
+            self.service_load[node] = self.service_load[node].saturating_add_signed(times as isize);
+        }
         for (kind, amount) in &self.cluster.traits[member].needs {
             self.room[node][*kind] -= amount * times;
         }

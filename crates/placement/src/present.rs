@@ -62,10 +62,10 @@ impl<'a> Present<'a> {
     pub fn new(model: &'a Model, nodes: Vec<String>) -> Present<'a> {
         let cluster = Cluster::new(model, nodes);
         let (up, now) = (vec![false; cluster.nodes.len()], vec![Running::new(); cluster.stopped.len()]);
-        let (closed, blocked, failed) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let closed = BTreeSet::new();
         let (asked, asked_promoted) = (BTreeMap::new(), BTreeMap::new());
         let members = model.primitives().enumerate().map(|(at, (_, member))| (&*member.id.text, at)).collect();
-        let facts = Facts { up, now, closed, blocked, failed, asked, asked_promoted, keeps_groups_apart: true };
+        let facts = Facts { up, now, closed, asked, asked_promoted };
         Present { cluster, facts, members }
     }
 

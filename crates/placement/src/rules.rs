@@ -4,18 +4,28 @@ use crate::model::{Model, Target, Unit};
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
-/// A model with its digest; copies share it. Without resources nothing is wished.
+/// A model with its digest. Clones share it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Rules {
     model: Arc<Model>,
     digest: u64,
+    /// The model with its fence devices, if it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    with_devices: Option<Arc<Model>>,
 }
 
 impl Rules {
-    /// What that model wishes. Parameters place nothing, and may be secrets: they are left out.
+    /// Returns the rules of a model. Parameters place nothing and may be secrets, so they are left out.
     pub fn new(mut model: Model, digest: u64) -> Rules {
         model.units.iter_mut().flat_map(|unit| &mut unit.members).for_each(|member| member.params.clear());
-        Rules { model: Arc::new(model), digest }
+        let with_devices = model.units.iter().any(Unit::is_fence_device).then(|| Arc::new(model.clone()));
+        model.units.retain(|unit| !unit.is_fence_device());
+        Rules { model: Arc::new(model), digest, with_devices }
+    }
+
+    /// Returns the model for the scoring engine. It includes the fence devices, which count when resources are balanced.
+    pub fn scored_model(&self) -> &Model {
+        self.with_devices.as_ref().unwrap_or(&self.model)
     }
 
     /// Whether there is nothing to place.
@@ -37,7 +47,7 @@ impl Rules {
         self.model.units.iter().find(|known| known.id().text == unit).is_some_and(stopped)
     }
 
-    /// The model, without parameters.
+    /// Returns the model without parameters and fence devices.
     pub fn model(&self) -> &Model {
         &self.model
     }
@@ -50,8 +60,16 @@ impl Rules {
 
 impl PartialEq for Rules {
     fn eq(&self, other: &Rules) -> bool {
-        self.digest == other.digest && (Arc::ptr_eq(&self.model, &other.model) || self.model == other.model)
+        let is_shared = Arc::ptr_eq(&self.model, &other.model);
+        self.digest == other.digest && (is_shared || self.scored_model() == other.scored_model())
     }
 }
 
 impl Eq for Rules {}
+
+impl Unit {
+    /// Returns true if the unit is a fence device or contains one. Hearth does not start such a unit.
+    pub fn is_fence_device(&self) -> bool {
+        self.members.iter().any(|member| member.agent.class == "stonith")
+    }
+}

@@ -5,7 +5,6 @@ use crate::model::Name;
 use crate::orders::{self, Down};
 use crate::place::{Because, Facts, Placing};
 use crate::score::Score;
-use crate::settle::Simulation;
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -72,13 +71,6 @@ pub struct Why {
     pub nodes: Vec<(String, Score, Vec<Line>)>,
     /// By member, why it does not run though it has a place.
     pub held: Vec<Option<Held>>,
-}
-
-impl Simulation<'_> {
-    /// Places everything once more and writes down what it comes from, for each unit of the model.
-    pub fn why(&self) -> Vec<Why> {
-        told(&self.cluster, &self.facts)
-    }
 }
 
 /// A placement with everything that it comes from, for each unit of the model.

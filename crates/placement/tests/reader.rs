@@ -1,6 +1,7 @@
 //! What people write, printed and pasted: what is taken, with which note, and what is refused, where and how.
 
-use hearth_placement::{Constraint, Level, Parts, Places, Role, Simulation, assume, read};
+use hearth_dryrun::Simulation;
+use hearth_placement::{Constraint, Level, Parts, Places, Present, Role, assume, read};
 
 /// Every complaint above a note as `LINE:COLUMN title`.
 fn refusals(text: &str) -> Vec<String> {
@@ -19,9 +20,9 @@ fn refusals(text: &str) -> Vec<String> {
 fn placed(text: &str) -> String {
     let (mut model, _) = read(text);
     let assumed = assume(&mut model, text);
-    let simulation = Simulation::start(&model, &assumed.nodes);
+    let simulation = Simulation::start(&model, &assumed.nodes, None);
     let all = simulation.placement().into_iter().map(|(name, nodes)| {
-        let nodes: Vec<String> = nodes.iter().map(|(node, role)| format!("{node} {}", role.name())).collect();
+        let nodes: Vec<String> = nodes.iter().map(|(node, role)| format!("{node} {role}")).collect();
         format!("{name}: {}", nodes.join(", "))
     });
     all.collect::<Vec<_>>().join("\n")
@@ -212,7 +213,9 @@ fn every_part_of_a_file_is_read() {
                 for complaint in complaints {
                     assert!(text.get(complaint.at.clone()).is_some(), "{complaint:?} in {text}");
                 }
-                Simulation::start(&model, &["alpha".to_owned(), "beta".to_owned()]);
+                let mut present = Present::new(&model, vec!["alpha".to_owned(), "beta".to_owned()]);
+                (0..2).for_each(|node| present.open(node));
+                assert_eq!(present.place().len(), model.units.len());
             }
         }
     }
@@ -255,7 +258,7 @@ fn rules_on_dates_hold_for_a_moment() {
         let (mut model, complaints) = read(&text);
         assert!(complaints.iter().all(|it| it.level != Level::Error), "{rule}: {complaints:?}");
         model.tell_time(now, ahead);
-        let simulation = Simulation::start(&model, &["n1".to_owned(), "n2".to_owned()]);
+        let simulation = Simulation::start(&model, &["n1".to_owned(), "n2".to_owned()], None);
         simulation.placement()["a"].contains_key("n2")
     };
     for (rule, wanted) in [

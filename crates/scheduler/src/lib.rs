@@ -16,6 +16,7 @@ extern crate alloc;
 
 mod choose;
 mod course;
+mod explain;
 mod foreign;
 mod verdict;
 mod wanted;
@@ -29,6 +30,7 @@ use hearth_types::{FailurePolicy, GroupId, GroupSpec, NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 
 pub use course::{Course, Wished};
+pub use explain::{places, scores};
 pub use foreign::ForeignAddress;
 pub use verdict::MONITOR_FAILURES;
 pub use wanted::Demand;

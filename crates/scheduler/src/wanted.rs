@@ -2,18 +2,20 @@
 
 mod demand;
 mod facts;
+mod failures;
 mod orders;
 
-use crate::Alive;
+use crate::{Alive, Cause};
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
 use alloc::vec::Vec;
-use facts::Groups;
 use hearth_cib::{OVERRIDES_FROM, Record, ResourceState};
 use hearth_placement::{Place, Score, Unit};
 use hearth_types::{GroupId, GroupSpec, NodeName, OnFail, ResourceSpec};
 
 pub use demand::Demand;
 pub(crate) use demand::demands;
+pub(crate) use facts::Groups;
 
 /// Where one group should be.
 #[derive(Clone, Debug, Default)]
@@ -24,6 +26,8 @@ pub(crate) struct Wish {
     pub(crate) at: Option<usize>,
     /// What each node is worth for it, in the order of the record; empty for a copy, which has only one.
     pub(crate) scores: Vec<Score>,
+    /// Why it goes to that node, if the reason is not in `scores`.
+    pub(crate) grounds: Option<(Cause, String)>,
     /// The number of leading members that should run there.
     pub(crate) members: usize,
     /// The number of those that are running there, with all their mandatory predecessors.
@@ -66,6 +70,11 @@ impl Wish {
                     None => record.check_migration(id, node).is_ok(),
                 }
         });
+    }
+
+    /// Returns true if the scores allow another node than the chosen one.
+    pub(crate) fn has_alternative(&self) -> bool {
+        self.scores.iter().enumerate().any(|(at, score)| Some(at) != self.at && score.value() >= 0)
     }
 
     /// Whether a plan makes the same of both. What nodes are worth is only told.
@@ -111,10 +120,10 @@ pub(crate) fn wishes(record: &Record, view: &Alive) -> Wishes {
     if view.rules.is_empty() {
         return Wishes::new();
     }
-    let all = Groups { record, view, model: view.rules.model() };
+    let all = Groups::new(record, view);
     let (present, places) = all.place();
     let mut wishes = Wishes::new();
-    for (unit, place) in all.model.units.iter().zip(places) {
+    for (unit, place) in all.model.units.iter().zip(places).filter(|(unit, _)| !unit.is_fence_device()) {
         all.wish(unit, place, &mut wishes);
     }
     all.add_orders(&present, &mut wishes);

@@ -2,6 +2,7 @@
 //! Pacemaker and means the same here is taken, what is not is refused with its place; nothing is dropped without a word.
 
 mod alert;
+mod clones;
 mod device_location;
 mod resources;
 mod scope;
@@ -20,6 +21,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_placement::{Context, Lookup, Model, Name, Support, definitions};
 use hearth_types::NodeName;
+pub use resources::placeholder_groups;
 pub(crate) use resources::{resources, runs_something};
 pub use shared::{crm_digest, other_device, with_devices_of, without_devices};
 

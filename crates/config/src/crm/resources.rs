@@ -1,20 +1,21 @@
 //! What is to run by resources.crm, as groups of the record, and what is wished for their places.
 
-use super::crm_digest;
+use super::clones::copies;
 use crate::haresources::{Nodes, Param, Reader};
 use crate::lex::Word;
 use crate::report::{Report, error, warning};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
-use alloc::string::{String, ToString};
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 use hearth_placement::{
-    Agent, Constraint, Definition, Meta, Model, Name, Operation, Primitive, Role, Rules, Unit, Wish, definitions,
+    Agent, Constraint, Definition, Meta, Model, Name, Operation, Primitive, Role, Unit, Wish, definitions,
 };
-use hearth_types::{
-    AgentClass, GroupId, GroupSpec, NodeName, OpTimeouts, ResourceId, ResourceSpec, copy_name, promoted_name,
-};
+use hearth_types::{AgentClass, GroupSpec, NodeName, OnStopFail, OpTimeouts, ResourceKind, ResourceSpec};
+
+/// The monitor interval of a placeholder that has no `op monitor`.
+const PLACEHOLDER_MONITOR: Duration = Duration::from_secs(10);
 
 /// Complaints of agents.
 const AGENTS: [&str; 2] = ["unknown-script", "foreign-resource"];
@@ -58,14 +59,14 @@ impl Devices {
     }
 }
 
-/// Adds its groups to those of haresources, and gives the rules by which they are placed.
+/// Adds the groups of resources.crm to those of haresources.
 pub(crate) fn resources(
     text: &str,
-    model: Model,
+    model: &Model,
     nodes: Nodes<'_>,
     mut reader: Reader<'_>,
     groups: &mut Vec<GroupSpec>,
-) -> Rules {
+) {
     let all: Vec<Vec<Name>> = definitions(text).iter().map(Definition::tokens).collect();
     // All nodes must derive the same resources whatever their version, so `default-action-timeout` is only in the model.
     let timeout = model.operations.timeout.filter(|_| model.properties.action_timeout.is_none());
@@ -76,7 +77,7 @@ pub(crate) fn resources(
         let complaint = complaint("not-yet", beyond.at.clone(), &beyond.title);
         reader.report.push(if beyond.help.is_empty() { complaint } else { complaint.help(beyond.help) });
     }
-    unknown_nodes(&model, nodes, reader.report);
+    unknown_nodes(model, nodes, reader.report);
     let beside = groups.clone();
     let by_id: BTreeMap<usize, &[Name]> =
         all.iter().filter_map(|words| Some((words.get(1)?.at.start, words.as_slice()))).collect();
@@ -91,15 +92,46 @@ pub(crate) fn resources(
         let specs: Vec<Option<ResourceSpec>> = unit.running(&model.defaults).iter().map(build).collect();
         let Some(specs) = specs.into_iter().collect::<Option<Vec<_>>>() else { continue };
         stands_in_both(unit, &specs, &beside, reader.report);
-        match &unit.clone {
-            None => {
-                groups.push(GroupSpec { id: unit.id().text.as_str().into(), preferred: Vec::new(), resources: specs })
-            }
-            Some(_) => copies(unit, &meta, &specs, &operations, nodes, groups),
-        }
+        add_groups(unit, &meta, specs, &operations, nodes, groups);
     }
     point_at_agents(&all, reader.report);
-    Rules::new(model, crm_digest(text))
+}
+
+fn add_groups(
+    unit: &Unit,
+    meta: &Meta,
+    specs: Vec<ResourceSpec>,
+    defaults: &Operation,
+    nodes: Nodes<'_>,
+    groups: &mut Vec<GroupSpec>,
+) {
+    match &unit.clone {
+        None => groups.push(GroupSpec { id: unit.id().text.as_str().into(), preferred: Vec::new(), resources: specs }),
+        Some(_) => copies(unit, meta, &specs, defaults, nodes, groups),
+    }
+}
+
+/// Returns the groups of a model as if every primitive had an OCF agent that accepts its parameters. This lets a file that
+/// hearthd refuses be simulated.
+pub fn placeholder_groups(model: &Model, nodes: &[NodeName]) -> Vec<GroupSpec> {
+    let placeholder = |member: &Primitive| ResourceSpec {
+        id: member.id.text.as_str().into(),
+        class: AgentClass::Heartbeat,
+        agent: "ocf:heartbeat:Dummy".into(),
+        args: Vec::new(),
+        kind: ResourceKind::Script,
+        owns: [member.id.text.clone()].into(),
+        timeouts: OpTimeouts::default(),
+        monitor: period(member, false).or(Some(PLACEHOLDER_MONITOR)),
+        on_stop_fail: OnStopFail::Block,
+        wire_check: false,
+    };
+    let (nodes, mut groups) = (Nodes { all: nodes, witnesses: &[] }, Vec::new());
+    for unit in &model.units {
+        let specs = unit.running(&model.defaults).iter().map(placeholder).collect();
+        add_groups(unit, &unit.meta(&model.defaults), specs, &model.operations, nodes, &mut groups);
+    }
+    groups
 }
 
 /// Complaints of an agent carry the place of its resource: they are to point at the agent.
@@ -192,95 +224,28 @@ fn warn_of_monitor_depth(tokens: &[Name], report: &mut Report) {
     }
 }
 
-fn timeouts(member: &Primitive, defaults: &Operation, usual: OpTimeouts, [start, stop]: [&str; 2]) -> OpTimeouts {
+pub(super) fn timeouts(
+    member: &Primitive,
+    defaults: &Operation,
+    usual: OpTimeouts,
+    [start, stop]: [&str; 2],
+) -> OpTimeouts {
     let of = |action: &str, usual: Duration| timeout_of(member, defaults, action).unwrap_or(usual);
     let (start, stop, monitor) = (of(start, usual.start), of(stop, usual.stop), of("monitor", usual.monitor));
     OpTimeouts { start, stop, monitor, notify: None, migrate: None }
 }
 
-fn timeout_of(member: &Primitive, defaults: &Operation, action: &str) -> Option<Duration> {
+pub(super) fn timeout_of(member: &Primitive, defaults: &Operation, action: &str) -> Option<Duration> {
     let own = member.operations.iter().find(|operation| operation.action == action && operation.timeout.is_some());
     own.and_then(|operation| operation.timeout).or(defaults.timeout)
 }
 
 /// How often it is monitored, in that role.
-fn period(member: &Primitive, promoted: bool) -> Option<Duration> {
+pub(super) fn period(member: &Primitive, promoted: bool) -> Option<Duration> {
     let fits = |operation: &&Operation| {
         operation.action == "monitor"
             && !operation.interval.is_zero()
             && (operation.role == Some(Role::Promoted)) == promoted
     };
     member.operations.iter().find(fits).map(|operation| operation.interval)
-}
-
-/// A copy for each node that may run one, and the right to be promoted, of which there is one, or as many as may be.
-fn copies(
-    unit: &Unit,
-    meta: &Meta,
-    specs: &[ResourceSpec],
-    defaults: &Operation,
-    nodes: Nodes<'_>,
-    groups: &mut Vec<GroupSpec>,
-) {
-    let able: Vec<&NodeName> = nodes.all.iter().filter(|node| !nodes.witnesses.contains(node)).collect();
-    let told = told(meta, able.len());
-    for (number, node) in able.iter().enumerate() {
-        let copy = |(spec, member): (&ResourceSpec, &Primitive)| {
-            let mut spec = spec.clone();
-            spec.timeouts.notify = timeout_of(member, defaults, "notify").filter(|_| meta.notify == Some(true));
-            spec.id = ResourceId::from(copy_name(spec.id.as_str(), node.as_str()));
-            // It is no trouble that others run it, too.
-            spec.owns = BTreeSet::new();
-            spec.args.extend(told.iter().cloned());
-            spec.args.push(format!("CRM_meta_clone={number}"));
-            spec
-        };
-        let id = GroupId::from(copy_name(&unit.id().text, node.as_str()));
-        // Its node, and nobody else.
-        let preferred = [(*node).clone(), NodeName::new("nobody")].into();
-        groups.push(GroupSpec { id, preferred, resources: specs.iter().zip(&unit.members).map(copy).collect() });
-    }
-    let rights = if meta.promotable == Some(true) { meta.promoted_max.unwrap_or(1) as usize } else { 0 };
-    for number in 0..rights.min(able.len()) {
-        let right = |(spec, member): (&ResourceSpec, &Primitive)| {
-            let mut spec = spec.clone();
-            let name = promoted_name(spec.id.as_str(), number);
-            // R-TAKE-3: never more of them than may be.
-            spec.owns = [name.clone()].into();
-            spec.id = ResourceId::from(name);
-            spec.args.extend(told.iter().cloned());
-            spec.mark_as_right();
-            spec.timeouts = timeouts(member, defaults, spec.timeouts, ["promote", "demote"]);
-            spec.monitor = period(member, true).or(spec.monitor);
-            spec
-        };
-        let id = GroupId::from(promoted_name(&unit.id().text, number));
-        let resources = specs.iter().zip(&unit.members).map(right).collect();
-        groups.push(GroupSpec { id, preferred: Vec::new(), resources });
-    }
-}
-
-/// What agents are told of the clone around them.
-fn told(meta: &Meta, nodes: usize) -> Vec<String> {
-    let flag = |value: Option<bool>| value.unwrap_or(false).to_string();
-    let number = |value: Option<u32>, usual: usize| value.map_or(usual.to_string(), |value| value.to_string());
-    let mut told = Vec::from([
-        ("clone_max", number(meta.copies, nodes)),
-        ("clone_node_max", number(meta.per_node, 1)),
-        ("globally_unique", flag(meta.unique)),
-        ("notify", flag(meta.notify)),
-        ("interleave", flag(meta.interleave)),
-        ("ordered", flag(meta.ordered)),
-    ]);
-    if meta.promotable == Some(true) {
-        let most = number(meta.promoted_max, 1);
-        told.extend([
-            ("promotable", "true".to_string()),
-            ("promoted_max", most.clone()),
-            ("promoted_node_max", "1".to_string()),
-            ("master_max", most),
-            ("master_node_max", "1".to_string()),
-        ]);
-    }
-    told.into_iter().map(|(name, value)| format!("CRM_meta_{name}={value}")).collect()
 }

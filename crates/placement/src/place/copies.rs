@@ -153,18 +153,12 @@ impl Placing<'_> {
     }
 
     /// By what copies are sorted.
-    pub(super) fn place_in_line(&mut self, batch: &Batch, copy: usize) -> (bool, i32, bool, bool, i32) {
+    pub(super) fn place_in_line(&mut self, batch: &Batch, copy: usize) -> (bool, i32, bool, i32) {
         let home = self.homes[copy - self.cluster.items.len()];
         let is_shut = home.is_some_and(|node| self.row(copy)[node] < 0);
         let merit = -self.states[copy].merit;
-        let Some(home) = home.filter(|_| !is_shut) else { return (is_shut, merit, true, false, 0) };
-        (false, merit, false, self.has_failed(copy), -self.worth_of(batch.clone, home))
-    }
-
-    fn has_failed(&self, copy: usize) -> bool {
-        let home = self.homes[copy - self.cluster.items.len()];
-        let failed = |member: usize| home.is_some_and(|node| self.facts.failed.contains(&(member, node)));
-        !self.facts.failed.is_empty() && self.item(copy).members.clone().any(failed)
+        let Some(home) = home.filter(|_| !is_shut) else { return (is_shut, merit, true, 0) };
+        (false, merit, false, -self.worth_of(batch.clone, home))
     }
 
     /// What those would like who keep to the clone, or to whom it keeps, of that node alone.
@@ -199,7 +193,7 @@ impl Placing<'_> {
         let (mut placed, order) = (0, batch.order.clone());
         for copy in &order {
             let home = self.homes[copy - self.cluster.items.len()];
-            let Some(home) = home.filter(|_| placed < piece.copies && !self.has_failed(*copy)) else { continue };
+            let Some(home) = home.filter(|_| placed < piece.copies) else { continue };
             if batch.count[home] < fair && self.place_copy(batch, *copy, Some(home)) {
                 placed += 1;
             }
@@ -248,7 +242,9 @@ impl Placing<'_> {
             }
         }
         let before = self.row(copy).to_vec();
-        let may_undo = prefer.is_some() && self.facts.keeps_groups_apart;
+        // An instance of a cloned group that prefers another node waits until the instances there have kept their places.
+        // Pacemaker 2.1.5 does not do that, and then puts two instances on one node.
+        let may_undo = prefer.is_some();
         let rows: Vec<Vec<i32>> = parts.clone().filter(|_| may_undo).map(|part| self.row(part).to_vec()).collect();
         for item in self.members_of(copy) {
             if !self.states[item].is_placed {
@@ -306,7 +302,7 @@ impl Placing<'_> {
             }
         } else if edge.weight >= INFINITY {
             let homes = self.spread[unit].iter().filter_map(|seats| home(seats)?.node);
-            let there: Vec<usize> = homes.filter(|node| !self.is_blocked(unit, *node)).collect();
+            let there: Vec<usize> = homes.collect();
             let row = self.row_mut(item).iter_mut().enumerate();
             row.filter(|(node, _)| !there.contains(node)).for_each(|(_, score)| *score = -INFINITY);
         } else {
@@ -322,12 +318,6 @@ impl Placing<'_> {
         }
     }
 
-    /// Whether something of a clone has failed there and is left alone.
-    fn is_blocked(&self, unit: usize, node: usize) -> bool {
-        let mut members = self.cluster.pieces[unit].members.clone();
-        !self.facts.blocked.is_empty() && members.any(|member| self.facts.blocked.contains(&(member, node)))
-    }
-
     /// The copy of a clone that is where an item goes, or could go best.
     pub(super) fn copy_beside(&self, item: usize, unit: usize, role: Option<Role>) -> Option<usize> {
         let row = self.row(item);
@@ -336,7 +326,6 @@ impl Placing<'_> {
             seat.node.filter(|node| self.states[item].seat.node.is_none_or(|own| own == *node))
         };
         let homes = self.spread[unit].iter().enumerate().filter_map(|(copy, seats)| Some((is_there(seats)?, copy)));
-        let homes = homes.filter(|(node, _)| !self.is_blocked(unit, *node));
         let better = |best: (usize, usize), other: (usize, usize)| {
             if self.precedes(row, other.0, best.0, None) { other } else { best }
         };

@@ -1,6 +1,7 @@
 //! The forms of rules and constraints that a translation from XML produces.
 
-use hearth_placement::{Level, Simulation, allows_start, read};
+use hearth_dryrun::Simulation;
+use hearth_placement::{Level, allows_start, read};
 
 const NODES: &str = "node OAK attributes kernel=6.10 rack=1.0\nnode ash attributes kernel=6.9.0 rack=2\n";
 const RESOURCES: &str = "primitive a Dummy\nprimitive b Dummy\n";
@@ -9,9 +10,9 @@ const RESOURCES: &str = "primitive a Dummy\nprimitive b Dummy\n";
 fn nodes_of(resource: &str, text: &str) -> String {
     let (model, complaints) = read(&format!("{NODES}{RESOURCES}{text}\n"));
     assert!(complaints.iter().all(|it| it.level == Level::Note), "{text}: {complaints:?}");
-    let placement = Simulation::start(&model, &["ash".to_owned(), "oak".to_owned()]).placement();
+    let placement = Simulation::start(&model, &["ash".to_owned(), "oak".to_owned()], None).placement();
     let mark = |name: &str| if name == "Promoted" { "*" } else { "" };
-    let nodes = placement[resource].iter().map(|(node, state)| format!("{node}{}", mark(state.name())));
+    let nodes = placement[resource].iter().map(|(node, state)| format!("{node}{}", mark(&state.to_string())));
     nodes.collect::<Vec<_>>().join(" ")
 }
 

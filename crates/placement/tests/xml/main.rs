@@ -2,7 +2,8 @@
 
 mod constraints;
 
-use hearth_placement::{Level, Simulation, read, translate};
+use hearth_dryrun::Simulation;
+use hearth_placement::{Level, read, translate};
 use serde_json::Value;
 
 const SITE_XML: &str = include_str!("site.xml");
@@ -91,7 +92,7 @@ fn colocation_sets_keep_their_direction_and_their_bounds() {
         let xml = cib(&resources, &format!("<constraints>{constraint}</constraints>"));
         let text = translate(&xml).text;
         assert_eq!(model(&xml), model(&text));
-        let placement = Simulation::start(&read(&text).0, &["one".to_owned()]).placement();
+        let placement = Simulation::start(&read(&text).0, &["one".to_owned()], None).placement();
         let names: Vec<&str> = placement.iter().filter(|(_, at)| !at.is_empty()).map(|(name, _)| &**name).collect();
         assert_eq!(names.join(" "), running, "{text}");
     }

@@ -3,7 +3,7 @@
 use super::Planner;
 use crate::Cause;
 use crate::verdict::General;
-use crate::wanted::{Wish, missing, permitted_members};
+use crate::wanted::{Wish, missing};
 use alloc::format;
 use alloc::string::String;
 use hearth_cib::Entry;
@@ -23,10 +23,9 @@ impl Planner<'_> {
         if self.record.assignments.contains_key(&group.id) { self.record.included_members(group).len() } else { 0 }
     }
 
-    /// Returns how much of a group should be running. A group of haresources has no `wish`.
-    pub(super) fn extent(&self, group: &GroupSpec, wish: Option<&Wish>) -> Extent {
-        let members = wish.map_or_else(|| permitted_members(&self.record, group), |wish| wish.members);
-        let lacking = wish.and_then(|wish| missing(wish, &self.wishes, self.included(group)));
+    /// Returns how much of a group should be running.
+    pub(super) fn extent(&self, group: &GroupSpec, wish: &Wish) -> Extent {
+        let (members, lacking) = (wish.members, missing(wish, &self.wishes, self.included(group)));
         if let Some(lacking) = lacking.filter(|lacking| lacking.from <= members && lacking.from < group.resources.len())
         {
             return Extent { members: lacking.from, reason: Some(format!("{} must run before it", lacking.group)) };
@@ -66,16 +65,6 @@ impl Planner<'_> {
         let from = group.resources.get(extent.members).map(|member| member.id.clone());
         let reason = extent.reason.clone().unwrap_or_else(|| "all members can run".into());
         self.act(Entry::Limit { group: group.id.clone(), from, reason: reason.clone() }, Cause::Member, &reason)
-    }
-
-    /// Applies the overrides to a group of haresources on its node. Returns why it is not whole, if it is not.
-    pub(super) fn apply_overrides(&mut self, group: &GroupSpec, node: &NodeName) -> Option<String> {
-        if self.record.overrides.is_empty() && self.record.limits.is_empty() {
-            return None;
-        }
-        let extent = self.extent(group, None);
-        let can_act = General::of(&self.record, self.view, node).can_act();
-        can_act.then(|| self.set_limit(group, &extent).err()).flatten().or(extent.reason)
     }
 
     /// Keeps a group without a node if its first member is disabled. Returns `None` if that is not the case, or if the group

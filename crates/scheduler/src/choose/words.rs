@@ -1,12 +1,12 @@
 //! Why a group goes where it goes, or nowhere, in words.
 
-use super::{Candidate, Planner, by_rules, since};
+use super::{Candidate, Planner, since};
 use crate::wanted::Wish;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_cib::RequestedPlacement;
-use hearth_types::GroupSpec;
+use hearth_types::{GroupSpec, NodeName, plain_name};
 
 /// Nodes that a reason names. It stays in the record, for each group.
 const NAMED: usize = 4;
@@ -38,18 +38,6 @@ pub(super) fn first_reason(first: &Candidate, candidates: &[Candidate]) -> Strin
     }
 }
 
-pub(super) fn nobody(candidates: &[Candidate]) -> String {
-    let verdicts = candidates
-        .iter()
-        .filter_map(|candidate| candidate.obstacle.as_ref().map(|why| format!("{} {}", candidate.node, why.text)));
-    let verdicts: Vec<String> = verdicts.collect();
-    format!("no node can run it: {}", verdicts.join("; "))
-}
-
-pub(super) fn nobody_else() -> &'static str {
-    "no other node can run it"
-}
-
 impl Planner<'_> {
     /// What speaks against a node that does not have the group. `reach`: how many ping targets the best one reaches; `rank`:
     /// that of the node that has it.
@@ -68,7 +56,7 @@ impl Planner<'_> {
             let wins = |placement: &&RequestedPlacement| wish.node.as_ref().is_some_and(|node| placement.allows(node));
             return match self.record.placements.get(&group.id).filter(wins) {
                 Some(placement) if !placement.allows(&candidate.node) => format!("could run it; {} wins", placement.by),
-                _ => by_rules::outscored(wish, candidate.at),
+                _ => outscored(wish, candidate.at),
             };
         }
         if candidate.pings < reach {
@@ -86,5 +74,53 @@ impl Planner<'_> {
             true => "could run it; is not preferred".into(),
             false => "could run it".into(),
         }
+    }
+
+    /// What speaks for a node.
+    pub(super) fn merit(&self, wish: &Wish, node: &NodeName) -> String {
+        let at = self.record.node_order.iter().position(|name| name == node);
+        match at.and_then(|at| wish.scores.get(at)).filter(|score| score.value() > 0) {
+            Some(score) => since::scored(*score),
+            None if wish.scores.is_empty() => "a copy of it runs on each node".into(),
+            None => "by resources.crm no other node is better".into(),
+        }
+    }
+
+    /// Returns why a group has no node to go to.
+    pub(super) fn nowhere(&self, group: &GroupSpec) -> String {
+        if self.view.rules.is_off(plain_name(group.id.as_str()).0) {
+            return "it is to be stopped by resources.crm (target-role)".into();
+        }
+        match self.obstacles(group) {
+            None => "resources.crm gives it no node: `hearth why-not` tells its scores".into(),
+            Some(obstacles) => format!("no node can run it: {obstacles}"),
+        }
+    }
+
+    /// Lists the nodes that cannot run a group, each with its obstacle. Returns `None` if there is none.
+    pub(super) fn obstacles(&self, group: &GroupSpec) -> Option<String> {
+        let against = |it: Candidate| Some(since::hindered(&it.node, it.obstacle?.text));
+        let against: Vec<String> = self.candidates(group).into_iter().filter_map(against).collect();
+        (!against.is_empty()).then(|| against.join("; "))
+    }
+}
+
+/// Whether resources.crm lets the node at that place of the record run the group, if it names that at all.
+pub(super) fn is_allowed(wish: Option<&Wish>, node: Option<usize>) -> bool {
+    let Some(wish) = wish else { return true };
+    let is_scored = |at: usize| at < wish.scores.len();
+    wish.at.is_some_and(|best| is_scored(best) && (Some(best) == node || node.is_some_and(is_scored)))
+}
+
+/// What speaks against a node that could run it.
+fn outscored(wish: &Wish, node: Option<usize>) -> String {
+    let score = |at: usize| wish.scores.get(at).copied();
+    let best = wish.node.as_ref().zip(wish.at).and_then(|(name, at)| Some((name, at, score(at)?)));
+    match (node.and_then(score), best) {
+        (_, Some((_, best, _))) if Some(best) == node => "could run it".into(),
+        (Some(own), Some((name, _, highest))) => {
+            format!("could run it; resources.crm gives it {own} there, and {highest} on {name}")
+        }
+        _ => "is not to run it by resources.crm".into(),
     }
 }

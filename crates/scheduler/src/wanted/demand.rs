@@ -31,7 +31,7 @@ pub(crate) fn demands(record: &Record, view: &Alive, wishes: &Wishes) -> Vec<Dem
     let is_whole = |group: &GroupSpec| wishes.get(&group.id).is_none_or(|wish| wish.up == group.resources.len());
     let reduced = match record.model.groups.iter().all(is_whole) {
         true => BTreeMap::new(),
-        false => Groups { record, view, model: view.rules.model() }.demands(wishes),
+        false => Groups::new(record, view).demands(wishes),
     };
     let demand = |group: &GroupSpec| match (record.overrides.enabled_members(group).len(), reduced.get(&group.id)) {
         (0, _) => Demand::Disabled,

@@ -3,23 +3,19 @@
 use crate::Alive;
 use crate::choose::unmanaged::management;
 use crate::verdict::{General, Obstacle, obstacle_by};
-use alloc::collections::BTreeMap;
 use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
 use hearth_cib::{Record, RequestedPlacement, ResourceState};
 use hearth_graph::Management;
 use hearth_placement::{Model, Place, Present, Score, Unit};
-use hearth_types::{
-    FailurePolicy, FailureScope, GroupId, GroupSpec, NodeName, OnFail, OpAction, ResourceSpec, copy_name, plain_name,
-    promoted_name,
-};
+use hearth_types::{FailurePolicy, GroupId, GroupSpec, NodeName, OnFail, ResourceSpec, copy_name, promoted_name};
 
 /// Reaching more ping targets outweighs every configured score, but not an operator's command (R-MEM-9).
 const REACH: i64 = 400_000;
 
 /// Units of the file and what they are called in the record.
-pub(super) struct Groups<'a> {
+pub(crate) struct Groups<'a> {
     pub(super) record: &'a Record,
     pub(super) view: &'a Alive,
     pub(super) model: &'a Model,
@@ -35,6 +31,10 @@ struct Exceptions {
 }
 
 impl<'a> Groups<'a> {
+    pub(crate) fn new(record: &'a Record, view: &'a Alive) -> Groups<'a> {
+        Groups { record, view, model: view.rules.scored_model() }
+    }
+
     /// The group of a unit on a node: its copy there, or the only one.
     fn on(&self, unit: &Unit, node: &NodeName) -> GroupId {
         match &unit.clone {
@@ -75,7 +75,7 @@ impl<'a> Groups<'a> {
     }
 
     /// Returns the place of every unit, and the facts that it rests on.
-    pub(super) fn place(&self) -> (Present<'a>, Vec<Place>) {
+    pub(crate) fn place(&self) -> (Present<'a>, Vec<Place>) {
         let mut exceptions = Exceptions::default();
         let present = self.present(&exceptions);
         let mut places = present.place();
@@ -223,51 +223,6 @@ impl<'a> Groups<'a> {
             let single = self.model.units.iter().enumerate().filter(|(_, unit)| unit.clone.is_none());
             for (unit, _) in single {
                 open.iter().filter(|at| pings(**at) == most).for_each(|at| present.like(unit, *at, Score::new(REACH)));
-            }
-        }
-    }
-
-    /// Covers the failures on a node, and the resources for which it has no carrier.
-    fn close_failed(&self, present: &mut Present<'_>) {
-        let view = self.view;
-        let place = |name: &NodeName| self.record.node_order.iter().position(|node| node == name);
-        for (at, node) in self.record.node_order.iter().enumerate() {
-            let unservable = self.record.nodes.get(node).into_iter().flat_map(|node| &node.unservable);
-            unservable.for_each(|id| present.close(id.as_str(), at));
-            // A group that is already assigned stays, and its address waits for the conflict to end.
-            let elsewhere = view.foreign.keys().filter(|id| self.record.wants(id, node).is_none());
-            elsewhere.for_each(|id| present.close(id.as_str(), at));
-        }
-        if self.record.failures.is_empty() {
-            return;
-        }
-        let limits: BTreeMap<&str, i32> = self
-            .model
-            .primitives()
-            .filter_map(|(unit, member)| {
-                let limit = unit.meta_of(member, &self.model.defaults).threshold?.value();
-                (limit > 0).then_some((&*member.id.text, limit))
-            })
-            .collect();
-        for ((id, node, action), failure) in self.record.failures.iter() {
-            let (name, is_right) = plain_name(id.as_str());
-            let is_limit = |limit: &i32| u32::try_from(*limit).is_ok_and(|limit| failure.count >= limit);
-            let scope = self.record.spec(id).map_or(FailureScope::Instance, |spec| spec.failure_scope(failure.code));
-            let closes = match action {
-                OpAction::Start => true,
-                // Where people want to look first it stays; what is ignored moves nothing.
-                OpAction::Monitor if view.failing.on_fail(id) == OnFail::Ignore => false,
-                OpAction::Monitor if view.failing.on_fail(id).waits_for_people() => false,
-                OpAction::Monitor => scope != FailureScope::Instance || limits.get(name).is_some_and(is_limit),
-                _ => false,
-            };
-            match place(node).filter(|_| closes) {
-                Some(_) if scope == FailureScope::Cluster => {
-                    (0..self.record.node_order.len()).for_each(|at| present.close(name, at));
-                }
-                Some(at) if is_right => present.set_promotion(name, at, Score::NEVER),
-                Some(at) => present.close(name, at),
-                None => {}
             }
         }
     }

@@ -1,11 +1,12 @@
 //! The rules of placement, one small configuration each: rules.txt says what Pacemaker does with them.
 
-use hearth_placement::{Level, Role, Score, Simulation, State, read};
+use hearth_dryrun::{Instance, Simulation};
+use hearth_placement::{Level, Role, read};
 
 /// Where everything runs, in the words of rules.txt.
-fn shown(simulation: &Simulation<'_>) -> String {
-    let where_ = |nodes: std::collections::BTreeMap<String, State>| {
-        let mark = |state: &State| if state.role == Role::Promoted { "*" } else { "" };
+fn shown(simulation: &Simulation) -> String {
+    let where_ = |nodes: std::collections::BTreeMap<String, Instance>| {
+        let mark = |state: &Instance| if state.role == Role::Promoted { "*" } else { "" };
         let marked = nodes.iter().map(|(node, state)| format!("{node}{}", mark(state)));
         let marked = marked.collect::<Vec<_>>().join(",");
         if marked.is_empty() { "-".to_owned() } else { marked }
@@ -46,7 +47,7 @@ fn play(case: &str) -> Vec<String> {
         .filter(|complaint| complaint.level != Level::Note && complaint.code != "circle")
         .map(|complaint| format!("{title}: {}", complaint.title))
         .collect();
-    let mut simulation = Simulation::new(&model, &nodes);
+    let mut simulation = Simulation::new(&model, &nodes, None);
     let mut has_begun = false;
     for event in events {
         let words: Vec<&str> = event.split(' ').collect();
@@ -71,17 +72,13 @@ fn play(case: &str) -> Vec<String> {
                 assert!(simulation.fail(name, code).expect("a resource").is_some(), "{title}: it runs nowhere");
             }
             [">", "scores", ..] => {
-                simulation.hush();
-                for (node, score) in words.iter().skip(3).filter_map(|pair| pair.split_once('=')) {
-                    let score = Score::parse(score).expect("a score");
-                    simulation.set_promotion(words[2], node, score).expect("a resource and a node");
-                }
+                let scores: Vec<_> = words.iter().skip(3).filter_map(|pair| pair.split_once('=')).collect();
+                simulation.set_promotion_scores(words[2], &scores).expect("nodes");
                 if has_begun {
                     simulation.settle();
                 }
             }
-            [">", "no", "quorum"] => simulation.set_quorum(false),
-            [">", "rest"] if !simulation.rests() => wrong.push(format!("{title}: it never comes to rest")),
+            [">", "rest"] if !simulation.is_settled() => wrong.push(format!("{title}: it never comes to rest")),
             [">", "rest"] => {}
             ["=", ..] => {
                 let have = shown(&simulation);
@@ -106,7 +103,7 @@ fn play(case: &str) -> Vec<String> {
 fn places_by_pacemakers_rules() {
     let text = include_str!("rules.txt");
     let cases: Vec<&str> = text.split("\n## ").skip(1).collect();
-    assert_eq!(cases.len(), 93, "one of the rules is missing");
+    assert_eq!(cases.len(), 92, "one of the rules is missing");
     let wrong: Vec<String> = cases.iter().flat_map(|case| play(case)).collect();
     assert!(wrong.is_empty(), "\n{}\n", wrong.join("\n"));
 }

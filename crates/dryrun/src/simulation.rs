@@ -1,0 +1,259 @@
+//! A dry run of a new cluster, for `hearth simulate`: a first start, then lost nodes and failed monitors.
+
+use crate::cluster::Cluster;
+use crate::{Event, State};
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::fmt;
+use core::time::Duration;
+use hearth_cib::Entry;
+use hearth_config::{failure_policy, fits_cluster_state, placeholder_groups};
+use hearth_placement::{Model, Role, Rules, Unit, Why, assumed_attributes};
+use hearth_scheduler::{places, scores};
+use hearth_types::{GroupSpec, NodeName, OnFail, OpAction, ResourceModel, ResourceSpec};
+
+/// The promotion score that every agent is assumed to report.
+const PROMOTION_SCORE: i32 = 10;
+
+/// The instances of each primitive, by node.
+pub type Placement = BTreeMap<String, BTreeMap<String, Instance>>;
+
+/// A primitive on one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Instance {
+    /// Its role.
+    pub role: Role,
+    /// It has failed and is left as it is (`on-fail=block`).
+    pub is_blocked: bool,
+}
+
+/// Writes the instance as Pacemaker's status does, such as `Promoted (blocked)`.
+impl fmt::Display for Instance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let role = match self.role {
+            Role::Started => "Started",
+            Role::Unpromoted => "Unpromoted",
+            Role::Promoted => "Promoted",
+        };
+        write!(f, "{role}{}", if self.is_blocked { " (blocked)" } else { "" })
+    }
+}
+
+/// One action of an agent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Step {
+    /// The action, such as `start` or `promote`.
+    pub action: String,
+    /// The primitive.
+    pub resource: String,
+    /// The node.
+    pub node: String,
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} {}", self.action, self.resource, self.node)
+    }
+}
+
+/// A name that the simulated cluster does not have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Unknown {
+    /// Of a node.
+    Node(String),
+    /// Of a primitive.
+    Resource(String),
+}
+
+/// A new cluster whose agents succeed, report promotion scores, and set the attributes that rules test.
+pub struct Simulation {
+    cluster: Cluster<'static>,
+    /// The nodes in order, spelled as the file spells them.
+    spellings: Vec<String>,
+    /// The attributes that agents have yet to set.
+    attributes: BTreeMap<String, String>,
+    /// False if the configuration is too large for the cluster state. It is then placed once, and nothing is run.
+    is_run: bool,
+}
+
+impl Simulation {
+    /// Returns a cluster of these nodes in which nothing is running yet. `groups` are the resources as hearthd reads them, or
+    /// `None` if it refuses the file.
+    pub fn new(model: &Model, nodes: &[String], groups: Option<Vec<GroupSpec>>) -> Simulation {
+        let names: Vec<NodeName> = nodes.iter().map(|name| NodeName::new(name)).collect();
+        let rules = Rules::new(model.clone(), 0);
+        let mut groups = groups.unwrap_or_else(|| placeholder_groups(rules.model(), &names));
+        let is_run = fits_cluster_state(&groups, &names);
+        if !is_run {
+            groups.clear();
+        }
+        let mut state = State { failing: failure_policy(&rules, &groups), rules, ..State::empty(&names) };
+        let configure =
+            Entry::Configure { model: ResourceModel { groups, ..Default::default() }, digest: 0, nodes: names };
+        let is_run = state.record.apply(state.record.applied.next(), &configure).is_ok() && is_run;
+        let mut cluster = Cluster::new(&state, &|_, _| false);
+        cluster.default_score = None;
+        // The agents of a globally unique clone name their scores by instance number, so nothing is assumed for them.
+        let scored = model.primitives().filter(|(unit, _)| unit.meta(&model.defaults).unique != Some(true));
+        cluster.scores = scored.map(|(_, member)| (member.id.text.clone(), PROMOTION_SCORE)).collect();
+        Simulation { cluster, spellings: nodes.to_vec(), attributes: assumed_attributes(model), is_run }
+    }
+
+    /// Returns the same cluster after its first start.
+    pub fn start(model: &Model, nodes: &[String], groups: Option<Vec<GroupSpec>>) -> Simulation {
+        let mut simulation = Simulation::new(model, nodes, groups);
+        simulation.settle();
+        simulation
+    }
+
+    /// Runs until nothing is left to do.
+    pub fn settle(&mut self) {
+        (self.cluster.trace.calls, self.cluster.trace.is_settled) = (Vec::new(), true);
+        self.wait();
+        let attributes = core::mem::take(&mut self.attributes);
+        if attributes.is_empty() {
+            return;
+        }
+        let rules = self.cluster.alive.rules.clone();
+        for name in self.cluster.record.node_order.clone() {
+            let lines = rules.model().nodes.iter().filter(|node| NodeName::new(&node.name.text) == name);
+            let is_written =
+                |attribute: &String| lines.clone().flat_map(|it| &it.attributes).any(|it| it.0 == *attribute);
+            self.cluster.set_attributes(&name, attributes.clone().into_iter().filter(|it| !is_written(&it.0)));
+        }
+        self.wait();
+    }
+
+    fn wait(&mut self) {
+        // Only a new configuration can be refused.
+        let _ = self.cluster.handle(0, Event::Wait(Duration::ZERO));
+    }
+
+    /// Turns a node off. Nothing follows before [`Simulation::settle`].
+    ///
+    /// # Errors
+    /// There is no such node.
+    pub fn lose(&mut self, node: &str) -> Result<(), Unknown> {
+        self.node(node).map(|node| self.cluster.lose(&node))
+    }
+
+    /// Starts a node that was lost.
+    ///
+    /// # Errors
+    /// There is no such node.
+    pub fn join(&mut self, node: &str) -> Result<(), Unknown> {
+        self.node(node).map(|node| self.cluster.join(&node))
+    }
+
+    /// Sets the promotion scores of a primitive, by node, in place of the assumed one.
+    ///
+    /// # Errors
+    /// There is no such node.
+    pub fn set_promotion_scores(&mut self, resource: &str, scores: &[(&str, &str)]) -> Result<(), Unknown> {
+        self.cluster.scores.remove(resource);
+        for (node, score) in scores {
+            let node = self.node(node)?;
+            self.cluster.set_attributes(&node, [(format!("master-{resource}"), score.to_string())].into_iter());
+        }
+        Ok(())
+    }
+
+    /// Lets the monitor of a primitive exit with `code` on the first node by name where it is running, and settles. Returns
+    /// that node, or `None` if the primitive is not running.
+    ///
+    /// # Errors
+    /// There is no such primitive.
+    pub fn fail(&mut self, resource: &str, code: i32) -> Result<Option<String>, Unknown> {
+        let nodes = self.placement().remove(resource).ok_or_else(|| Unknown::Resource(resource.into()))?;
+        let Some(spelling) = nodes.into_keys().next() else { return Ok(None) };
+        let (node, model) = (self.node(&spelling)?, self.cluster.record.model.clone());
+        let specs = model.resources().map(|(_, spec)| spec).filter(|spec| spec.primitive() == resource);
+        let running: Vec<&ResourceSpec> = specs.filter(|spec| self.cluster.is_running(spec, &node)).collect();
+        // The monitor of the promoted role replaces that of its instance.
+        if let Some(spec) = running.into_iter().max_by_key(|spec| spec.is_right()) {
+            self.cluster.fail(spec, &node, code);
+        }
+        self.settle();
+        Ok(Some(spelling))
+    }
+
+    fn node(&self, name: &str) -> Result<NodeName, Unknown> {
+        Some(NodeName::new(name))
+            .filter(|it| self.cluster.record.nodes.contains_key(it))
+            .ok_or_else(|| Unknown::Node(name.into()))
+    }
+
+    fn spelling(&self, node: &NodeName) -> String {
+        let spelling = self.spellings.iter().find(|spelling| spelling.eq_ignore_ascii_case(node.as_str()));
+        spelling.cloned().unwrap_or_else(|| node.to_string())
+    }
+
+    /// Returns false if the configuration is too large to be run, so that there are no steps and no promotions.
+    pub fn is_run(&self) -> bool {
+        self.is_run
+    }
+
+    /// Returns false if the actions after the last event did not come to an end.
+    pub fn is_settled(&self) -> bool {
+        self.cluster.trace.is_settled
+    }
+
+    /// Returns the actions that followed the last event, in the order in which they began.
+    pub fn steps(&self) -> Vec<Step> {
+        let step = |call: &crate::Call| Step {
+            action: call.action(),
+            resource: call.resource().into(),
+            node: self.spelling(&call.node),
+        };
+        self.cluster.trace.actions().map(step).collect()
+    }
+
+    /// Returns the scores of each unit of the model, with their sources.
+    pub fn scores(&self) -> Vec<Why> {
+        let mut all = scores(&self.cluster.record, &self.cluster.alive);
+        for (node, ..) in all.iter_mut().flat_map(|why| &mut why.nodes) {
+            *node = self.spelling(&NodeName::new(node));
+        }
+        all
+    }
+
+    /// Returns where everything is running. A fence device is listed on the node for which it is counted.
+    pub fn placement(&self) -> Placement {
+        let Cluster { record, alive, .. } = &self.cluster;
+        let model = alive.rules.scored_model();
+        let mut placement: Placement = BTreeMap::new();
+        let mut roles = BTreeMap::new();
+        for (unit, place) in model.units.iter().zip(places(record, alive)) {
+            let is_promotable = unit.clone.is_some() && unit.meta(&model.defaults).promotable == Some(true);
+            let role = if is_promotable { Role::Unpromoted } else { Role::Started };
+            for (position, member) in unit.members.iter().enumerate() {
+                let planned = place.nodes.iter().zip(&place.members).filter(|(_, count)| position < **count);
+                let instance = |(at, _): (&usize, _)| {
+                    (self.spelling(&record.node_order[*at]), Instance { role, is_blocked: false })
+                };
+                placement.insert(member.id.text.clone(), planned.filter(|_| !self.runs(unit)).map(instance).collect());
+                roles.insert(member.id.text.as_str(), role);
+            }
+        }
+        for (id, node) in record.may_be_active.keys() {
+            let Some(spec) = record.spec(id) else { continue };
+            let policy = (record.failure_count(id, node, OpAction::Monitor) > 0).then(|| alive.failing.on_fail(id));
+            let counts = self.cluster.is_running(spec, node) || matches!(policy, Some(OnFail::Block | OnFail::Ignore));
+            let known = placement.get_mut(spec.primitive()).zip(roles.get(spec.primitive()));
+            let Some((nodes, role)) = known.filter(|_| counts) else { continue };
+            let instance = nodes.entry(self.spelling(node)).or_insert(Instance { role: *role, is_blocked: false });
+            instance.is_blocked |= policy == Some(OnFail::Block);
+            if spec.is_right() {
+                instance.role = Role::Promoted;
+            }
+        }
+        placement
+    }
+
+    /// Returns true if the executors run a unit, as opposed to the planner only placing it.
+    fn runs(&self, unit: &Unit) -> bool {
+        self.is_run && !unit.is_fence_device()
+    }
+}

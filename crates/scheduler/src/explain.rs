@@ -1,0 +1,17 @@
+//! The scores behind the placement of resources.crm.
+
+use crate::Alive;
+use crate::wanted::Groups;
+use alloc::vec::Vec;
+use hearth_cib::Record;
+use hearth_placement::{Place, Why};
+
+/// Returns where the planner wants each unit of [`hearth_placement::Rules::scored_model`].
+pub fn places(record: &Record, view: &Alive) -> Vec<Place> {
+    Groups::new(record, view).place().1
+}
+
+/// Returns the scores of each of these units, with their sources.
+pub fn scores(record: &Record, view: &Alive) -> Vec<Why> {
+    Groups::new(record, view).place().0.why()
+}
