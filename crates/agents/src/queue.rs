@@ -36,7 +36,10 @@ impl Queue {
     pub(crate) fn of(scripts: &Scripts, request: &OpRequest) -> Arc<Queue> {
         static QUEUES: Mutex<BTreeMap<(PathBuf, ResourceId), Weak<Queue>>> = Mutex::new(BTreeMap::new());
         let resource = &request.resource;
-        let id = match resource.is_copy() && !resource.is_copy_of_another(scripts.node.as_str()) {
+        let id = match resource.is_copy()
+            && resource.instance_number().is_none()
+            && !resource.is_copy_of_another(scripts.node.as_str())
+        {
             true => plain_name(resource.id.as_str()).0.into(),
             false => resource.id.clone(),
         };

@@ -95,6 +95,9 @@ impl<'a> Forecast<'a> {
                 _ => home(&candidates, "promoted on the node with the best promotion score"),
             };
         }
+        if unit.has_numbered_instances(&model.defaults) {
+            return home(&candidates, "on a node that may run another instance of its clone");
+        }
         if let Some(node) = own {
             let condition = match (self.first[at].nodes.contains(&node), self.is_dynamic[at]) {
                 (true, false) => "",

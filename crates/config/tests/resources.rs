@@ -81,7 +81,7 @@ fn the_digest_tells_constraints_apart_and_not_devices() {
 #[test]
 fn what_cannot_be_run_is_refused_and_the_rest_is_checked() {
     let crm = "primitive web apache\nprimitive vip IPaddr2 params ip=192.0.2.900\ngroup g web vipp\n\
-               location l web 5: gamma\nclone c cl meta globally-unique=true clone-node-max=2\n\
+               location l web 5: gamma\nclone c cl meta globally-unique=true clone-node-max=2 notify=true\n\
                primitive cl apache params configfile=/x\n";
     let parsed = read(crm, Some("alpha 192.0.2.9/24/eth0\n"));
     assert_eq!(codes(&parsed, Level::Error), ["bad-address", "no-resource", "not-yet"], "{:#?}", parsed.complaints);

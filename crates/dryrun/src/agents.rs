@@ -5,7 +5,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_cib::{Record, ResourceState};
-use hearth_types::{NodeName, OpAction, OpOutcome, OpRequest, ResourceKind, ResourceSpec, plain_name};
+use hearth_types::{NodeName, OpAction, OpOutcome, OpRequest, ResourceKind, ResourceSpec};
 
 /// The exit code of a reload that the agent does not support.
 const UNIMPLEMENTED: i32 = 3;
@@ -23,7 +23,7 @@ enum Service {
 
 impl Service {
     fn of(spec: &ResourceSpec) -> Service {
-        let name = if spec.is_copy() { plain_name(spec.id.as_str()).0 } else { spec.id.as_str() };
+        let name = if spec.instance_number().is_some() { spec.id.as_str() } else { spec.primitive() };
         if spec.is_right() {
             Service::Promoted(name.into())
         } else if spec.kind == ResourceKind::Script || spec.owns.is_empty() {

@@ -49,3 +49,14 @@ fn a_fence_device_counts_for_a_start_and_moves_nothing() {
     assert_eq!(actions(&[&format!("{device}{web}")]), "start web b");
     assert_eq!(actions(&[web, &format!("{device}{web}")]), "");
 }
+
+/// Harm: the instances of a banned node are lost, or those that could stay are restarted with their dependents.
+#[test]
+fn numbered_instances_move_to_a_node_that_may_run_more() {
+    let crm = "primitive w Dummy\nclone ws w meta globally-unique=true clone-max=4 clone-node-max=3\n\
+               primitive app Dummy\nlocation l app 5: a\norder o Mandatory: ws app\n";
+    assert_eq!(actions(&[crm]), "start w a, start w a, start w b, start w b, start app a");
+    let banned = format!("{crm}location away ws -inf: b");
+    assert_eq!(actions(&[crm, &banned]), "stop w b, stop w b, start w a");
+    assert_eq!(actions(&[crm, &banned, crm]), "start w b");
+}

@@ -176,10 +176,14 @@ impl Executor {
     pub(crate) fn loses_predecessor(&self, it: &Local) -> bool {
         let is_before = |other: &&Local| it.in_model && other.in_model && other.position < it.position;
         let takes_along = |edge: &Edge| {
-            self.instances(&edge.other).iter().any(|other| match other.effect {
+            let instances = self.instances(&edge.other);
+            let stays = |other: &&Local| {
+                other.effect == Effect::None && other.holds() && other.spec.instance_number().is_some()
+            };
+            instances.iter().any(|other| match other.effect {
                 Effect::None => false,
                 Effect::Interrupts => true,
-                Effect::Leaves => !self.is_served_remotely(edge, |_, _| true),
+                Effect::Leaves => !instances.iter().any(stays) && !self.is_served_remotely(edge, |_, _| true),
             })
         };
         self.beside(it).filter(is_before).any(|other| other.effect == Effect::Interrupts)
@@ -217,7 +221,15 @@ impl Executor {
     pub(crate) fn instance_ids(&self, vertex: &Vertex, node: &NodeName) -> Vec<ResourceId> {
         match vertex.promoted {
             true => self.rights(&vertex.resource),
-            false => vec![vertex.resource.as_str().into(), copy_name(&vertex.resource, node.as_str()).into()],
+            false => {
+                let prefix = copy_name(&vertex.resource, "");
+                let instances = self.resources.range(ResourceId::from(prefix.as_str())..);
+                let instances = instances.take_while(|(id, _)| id.as_str().starts_with(&prefix));
+                let numbered =
+                    instances.filter(|(_, it)| it.spec.instance_number().is_some()).map(|(id, _)| id.clone());
+                let own = [vertex.resource.as_str().into(), copy_name(&vertex.resource, node.as_str()).into()];
+                own.into_iter().chain(numbered).collect()
+            }
         }
     }
 

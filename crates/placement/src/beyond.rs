@@ -27,11 +27,16 @@ impl Model {
         for unit in &self.units {
             let meta = unit.meta(&self.defaults);
             let Some(clone) = &unit.clone else { continue };
-            if meta.unique == Some(true) && meta.per_node.is_some_and(|per_node| per_node > 1) {
+            if unit.has_numbered_instances(&self.defaults)
+                && (meta.promotable == Some(true) || meta.notify == Some(true))
+            {
                 found.push(Beyond {
                     at: clone.id.at.clone(),
-                    title: format!("`{}`: hearthd runs one copy on each node", clone.id.text),
-                    help: "remove clone-node-max, or define one resource for each copy",
+                    title: format!(
+                        "`{}`: with promotable or notify, hearthd runs one instance on each node",
+                        clone.id.text
+                    ),
+                    help: "remove clone-node-max, or define one clone for each further instance",
                     is_refused: true,
                 });
             }

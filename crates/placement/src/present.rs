@@ -24,7 +24,7 @@ pub struct Present<'a> {
 /// Where one unit of the model should be.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Place {
-    /// The nodes of its first member, each once.
+    /// The node of each instance of its first member.
     pub nodes: Vec<usize>,
     /// For each of these nodes, how many leading members should run there.
     pub members: Vec<usize>,
@@ -85,6 +85,12 @@ impl<'a> Present<'a> {
             None => running.push((node, promoted)),
         }
         running.sort_unstable();
+    }
+
+    /// Adds a running instance of a clone of which a node may run several.
+    pub fn add_instance(&mut self, resource: &str, node: usize) {
+        let Some(running) = self.members.get(resource).map(|at| &mut self.facts.now[*at]) else { return };
+        running.insert(running.partition_point(|(at, _)| *at < node), (node, false));
     }
 
     /// A resource cannot run there.

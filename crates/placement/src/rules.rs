@@ -1,6 +1,6 @@
 //! What a file wishes, as the daemons of a cluster keep it.
 
-use crate::model::{Model, Target, Unit};
+use crate::model::{Meta, Model, Target, Unit};
 use alloc::sync::Arc;
 use serde::{Deserialize, Serialize};
 
@@ -68,6 +68,13 @@ impl PartialEq for Rules {
 impl Eq for Rules {}
 
 impl Unit {
+    /// Returns true if the unit is a clone of which a node may run several instances.
+    pub fn has_numbered_instances(&self, defaults: &Meta) -> bool {
+        self.clone.as_ref().is_some_and(|clone| {
+            clone.meta.unique.or(defaults.unique) == Some(true) && clone.meta.per_node.or(defaults.per_node) > Some(1)
+        })
+    }
+
     /// Returns true if the unit is a fence device or contains one. Hearth does not start such a unit.
     pub fn is_fence_device(&self) -> bool {
         self.members.iter().any(|member| member.agent.class == "stonith")

@@ -221,6 +221,21 @@ impl Groups<'_> {
         Wish { node: at.map(|at| self.record.node_order[at].clone()), at, members, ..Wish::default() }
     }
 
+    /// Returns the index in `place.nodes` for each instance of a clone. A numbered instance stays on its node if it can.
+    fn seats(&self, unit: &Unit, instances: &[GroupId], place: &Place) -> Vec<Option<usize>> {
+        if !self.is_numbered(unit) {
+            return (0..instances.len()).map(|at| place.nodes.iter().position(|node| *node == at)).collect();
+        }
+        let mut free: Vec<usize> = (0..place.nodes.len()).collect();
+        let mut keep = |id: &GroupId| {
+            let node = self.node_of(id)?;
+            Some(free.remove(free.iter().position(|seat| place.nodes[*seat] == node)?))
+        };
+        let kept: Vec<Option<usize>> = instances.iter().map(&mut keep).collect();
+        let mut free = free.into_iter();
+        kept.into_iter().map(|seat| seat.or_else(|| free.next())).collect()
+    }
+
     fn wish(&self, unit: &Unit, place: Place, wishes: &mut Wishes) {
         if unit.clone.is_none() {
             let id = GroupId::from(unit.id().text.as_str());
@@ -233,9 +248,9 @@ impl Groups<'_> {
         }
         let (rights, instances) = (self.rights(unit), self.all(unit, false));
         let has_roles = !rights.is_empty();
-        for (at, id) in instances.iter().enumerate() {
-            let placed = place.nodes.iter().position(|node| *node == at).map(|index| place.members[index]);
-            let wish = self.on_node(unit, id, placed.map(|_| at), placed.unwrap_or(0));
+        for (id, seat) in instances.iter().zip(self.seats(unit, &instances, &place)) {
+            let wish =
+                self.on_node(unit, id, seat.map(|seat| place.nodes[seat]), seat.map_or(0, |seat| place.members[seat]));
             wishes.insert(id.clone(), Wish { has_roles, ..wish });
         }
         if unit.meta(&self.model.defaults).ordered == Some(true) {

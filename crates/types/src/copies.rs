@@ -51,6 +51,13 @@ impl ResourceSpec {
         self.args.iter().any(|arg| arg.starts_with(META) && !arg.starts_with(MIGRATES))
     }
 
+    /// Returns the number of an instance that belongs to no node, such as `worker@3`. A clone has such instances if a node may
+    /// run several. Each is exclusive, and fails over like a primitive.
+    pub fn instance_number(&self) -> Option<&str> {
+        let is_numbered = !self.owns.is_empty() && self.is_copy() && !self.is_right();
+        Some(self.id.as_str().rsplit_once('@').filter(|_| is_numbered)?.1)
+    }
+
     /// Returns true if the resource runs on one node, but may start elsewhere while a lost node could still be running it.
     pub fn is_stateless(&self) -> bool {
         self.owns.is_empty() && !self.is_copy()
@@ -72,7 +79,7 @@ impl ResourceSpec {
     /// Whether it is the copy of another node: its agent here would speak of the copy that runs here.
     pub fn is_copy_of_another(&self, node: &str) -> bool {
         let own = || self.id.as_str().rsplit_once('@').is_none_or(|(_, name)| name == node);
-        self.is_copy() && !self.is_right() && !own()
+        self.owns.is_empty() && self.is_copy() && !self.is_right() && !own()
     }
 
     /// Whether all copies hear of what is done to it, before and after.
@@ -87,7 +94,7 @@ impl ResourceSpec {
 }
 
 impl GroupSpec {
-    /// Whether it is the copy that one node has of a clone: no other node could have it.
+    /// Returns true if the group is an instance of a clone.
     pub fn is_copy(&self) -> bool {
         self.resources.iter().any(|it| it.is_copy() && !it.is_right())
     }

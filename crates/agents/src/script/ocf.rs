@@ -66,14 +66,15 @@ pub(super) fn told(call: &Call<'_>, action: &str, timeout: Duration) -> Vec<(OsS
     let resource = &call.request.resource;
     let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let (provider, kind) = (name(&call.found.directory), name(&call.found.path));
-    // All copies have one name.
+    // The instances of a clone share one name, unless a node may run several.
     let id = if resource.is_copy() { plain_name(resource.id.as_str()).0 } else { resource.id.as_str() };
+    let number = resource.instance_number().map(|number| format!(":{number}")).unwrap_or_default();
     let is_repeated = call.request.action == OpAction::Monitor;
     let interval = resource.monitor.filter(|_| is_repeated).unwrap_or(Duration::from_secs(u64::from(is_repeated)));
     let mut all: BTreeMap<String, String> = BTreeMap::from([
         ("OCF_RA_VERSION_MAJOR".into(), "1".into()),
         ("OCF_RA_VERSION_MINOR".into(), "1".into()),
-        ("OCF_RESOURCE_INSTANCE".into(), instance(id, &kind)),
+        ("OCF_RESOURCE_INSTANCE".into(), instance(id, &kind) + &number),
         ("OCF_RESOURCE_TYPE".into(), kind),
         ("OCF_RESOURCE_PROVIDER".into(), provider),
         ("OCF_RESKEY_crm_feature_set".into(), FEATURES.to_owned()),

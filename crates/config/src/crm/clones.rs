@@ -9,6 +9,9 @@ use alloc::vec::Vec;
 use hearth_placement::{Meta, Operation, Primitive, Unit};
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId, ResourceSpec, copy_name, promoted_name};
 
+/// More instances than the cluster state can hold, so that the size check refuses a larger clone.
+const MAX_NUMBERED: usize = 4096;
+
 /// A copy for each node that may run one, and the right to be promoted, of which there is one, or as many as may be.
 pub(super) fn copies(
     unit: &Unit,
@@ -53,6 +56,31 @@ pub(super) fn copies(
         let id = GroupId::from(promoted_name(&unit.id().text, number));
         let resources = specs.iter().zip(&unit.members).map(right).collect();
         groups.push(GroupSpec { id, preferred: Vec::new(), resources });
+    }
+}
+
+/// Adds a group for each instance of a clone of which a node may run several.
+pub(super) fn numbered(
+    unit: &Unit,
+    meta: &Meta,
+    specs: &[ResourceSpec],
+    nodes: Nodes<'_>,
+    groups: &mut Vec<GroupSpec>,
+) {
+    let able = nodes.all.len().saturating_sub(nodes.witnesses.len());
+    let room = able.saturating_mul(meta.per_node.unwrap_or(1) as usize);
+    let told = told(meta, able);
+    for number in 0..meta.copies.map_or(able, |count| count as usize).min(room).min(MAX_NUMBERED) {
+        let name = |id: &str| copy_name(id, &number.to_string());
+        let instance = |spec: &ResourceSpec| {
+            let mut spec = spec.clone();
+            spec.owns = [name(spec.id.as_str())].into();
+            spec.id = name(spec.id.as_str()).into();
+            spec.args.extend(told.iter().cloned().chain([format!("CRM_meta_clone={number}")]));
+            spec
+        };
+        let resources = specs.iter().map(instance).collect();
+        groups.push(GroupSpec { id: name(&unit.id().text).into(), preferred: Vec::new(), resources });
     }
 }
 

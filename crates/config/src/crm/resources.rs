@@ -1,6 +1,6 @@
 //! What is to run by resources.crm, as groups of the record, and what is wished for their places.
 
-use super::clones::copies;
+use super::clones::{copies, numbered};
 use crate::haresources::{Nodes, Param, Reader};
 use crate::lex::Word;
 use crate::report::{Report, error, warning};
@@ -91,6 +91,11 @@ pub(crate) fn resources(
         // Collected first, so that one refused member does not hide the errors of the next.
         let specs: Vec<Option<ResourceSpec>> = unit.running(&model.defaults).iter().map(build).collect();
         let Some(specs) = specs.into_iter().collect::<Option<Vec<_>>>() else { continue };
+        if unit.has_numbered_instances(&model.defaults) && !specs.iter().all(ResourceSpec::is_ocf) {
+            let title =
+                format!("`{}` cannot run twice on a node: only an OCF agent tells instances apart", unit.id().text);
+            reader.report.push(error("not-yet", unit.id().at.clone(), title).help("remove clone-node-max"));
+        }
         stands_in_both(unit, &specs, &beside, reader.report);
         add_groups(unit, &meta, specs, &operations, nodes, groups);
     }
@@ -107,6 +112,10 @@ fn add_groups(
 ) {
     match &unit.clone {
         None => groups.push(GroupSpec { id: unit.id().text.as_str().into(), preferred: Vec::new(), resources: specs }),
+        // Roles and notifications name an instance by its node. The file is refused if it asks for them and for more instances.
+        Some(_) if unit.has_numbered_instances(meta) && meta.promotable != Some(true) => {
+            numbered(unit, meta, &specs, nodes, groups);
+        }
         Some(_) => copies(unit, meta, &specs, defaults, nodes, groups),
     }
 }

@@ -57,8 +57,6 @@ fn spellings(row: &OptionRow, value: &str) -> Vec<(String, String)> {
 fn some_value(row: &OptionRow) -> &'static str {
     match row.values {
         Values::Boolean => "false",
-        // The agent of a clone receives `clone-node-max`, so only the default leaves its environment as it is.
-        Values::Count if matches!(row.support, Support::Harmless { .. }) => "1",
         _ => "7",
     }
 }

@@ -21,6 +21,7 @@ pub fn of(row: &OptionRow) -> Option<(&'static str, String)> {
         }
         (Context::Node, "#health*") => ("red", format!("{plain}\nproperty node-health-strategy=only-green")),
         (Context::Clone, "clone-min") => ("3", format!("{plain}\nprimitive y Dummy\norder o Mandatory: c y")),
+        (Context::Clone, "clone-node-max") => ("2", format!("{plain} globally-unique=true clone-max=4")),
         _ => return None,
     })
 }

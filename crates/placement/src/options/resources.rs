@@ -11,7 +11,7 @@ const COMMENT: &str = "it is a comment, and the agent does not receive it";
 const REMOTE: &str = "Hearth has no remote or guest nodes: run hearthd on that host, and list it in ha.cf";
 const UNFENCING: &str = "with fence_scsi and fence_mpath, each node unfences itself when it joins";
 const ONE_INSTANCE: &str =
-    "Hearth runs one instance on each node: define a separate resource for each further instance";
+    "a promotable clone runs one instance on each node: define a separate resource for each further instance";
 const SPLIT_GROUP: &str = "replace the group with order and colocation constraints";
 
 pub(super) static META: &[OptionRow] = &[
@@ -102,7 +102,7 @@ pub(super) static META: &[OptionRow] = &[
     obeyed(Clone, &["globally-unique"], Boolean, "tells the agent that the instances are distinct")
         .meta(|meta, value| meta.unique = boolean(value))
         .strict(),
-    harmless(Clone, &["clone-node-max"], Count, "each node runs one instance; unique clones with more are refused")
+    obeyed(Clone, &["clone-node-max"], Count, "the instances that one node may run, with `globally-unique=true`")
         .meta(|meta, value| meta.per_node = value.parse().ok())
         .strict(),
     harmless(Clone, &["promoted-node-max", "master-node-max"], Words(&["1"]), DEFAULT),

@@ -81,6 +81,9 @@ impl Placing<'_> {
             piece.members.clone().flat_map(|member| &facts.now[member]).map(|(node, _)| *node).collect();
         homes.sort_unstable();
         homes.dedup();
+        if piece.per_node > 1 {
+            homes = facts.now[piece.members.start].iter().map(|(node, _)| *node).collect();
+        }
         homes.retain(|node| facts.up[*node]);
         let most = piece.copies.min(homes.len() + self.width * piece.per_node);
         let is_group = cluster.model.units[batch.unit].group.is_some();

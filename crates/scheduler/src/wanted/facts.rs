@@ -49,10 +49,22 @@ impl<'a> Groups<'a> {
         (0..self.record.node_order.len()).map(right).take_while(|id| self.record.model.group(id).is_some()).collect()
     }
 
+    /// Returns true if the cluster state has numbered instances of a unit, in place of one for each node.
+    pub(super) fn is_numbered(&self, unit: &Unit) -> bool {
+        let first = || self.record.model.group(&copy_name(&unit.id().text, "0").into());
+        unit.has_numbered_instances(&self.model.defaults)
+            && first().is_some_and(|group| group.resources[0].instance_number().is_some())
+    }
+
     /// Every group of a unit, or every right.
     pub(super) fn all(&self, unit: &Unit, promoted: bool) -> Vec<GroupId> {
         match (promoted && unit.clone.is_some(), &unit.clone) {
             (true, _) => self.rights(unit),
+            (false, Some(_)) if self.is_numbered(unit) => {
+                let instances =
+                    (0..).map(|number: usize| GroupId::from(copy_name(&unit.id().text, &number.to_string())));
+                instances.take_while(|id| self.record.model.group(id).is_some()).collect()
+            }
             (false, Some(_)) => self.record.node_order.iter().map(|node| self.on(unit, node)).collect(),
             (false, None) => vec![GroupId::from(unit.id().text.as_str())],
         }
@@ -142,6 +154,12 @@ impl<'a> Groups<'a> {
         let names: Vec<_> = record.node_order.iter().map(ToString::to_string).collect();
         let mut present = Present::new(self.model, names);
         for unit in &self.model.units {
+            if self.is_numbered(unit) {
+                for at in self.all(unit, false).iter().filter_map(|instance| self.node_of(instance)) {
+                    unit.members.iter().for_each(|member| present.add_instance(&member.id.text, at));
+                }
+                continue;
+            }
             for at in self.assigned(unit) {
                 unit.members.iter().for_each(|member| present.runs(&member.id.text, at, false));
                 let node = &record.node_order[at];

@@ -126,8 +126,9 @@ fn check_address(usage: &Usage<'_>, clone: Option<&Meta>) -> Verdict {
     if is_true(value("lvs_support")) {
         return Err(refusal(usage, "`lvs_support` cannot be used in a clone", "remove the parameter or the clone"));
     }
+    let fails_over = clone.is_some_and(|meta| meta.unique == Some(true) && meta.per_node > Some(1));
     let title = format!("`{id}` shares its address by CLUSTERIP, and the share of a failed node does not fail over");
     let caveat = warning("local-clone", usage.word.span.clone(), title);
     let caveat = caveat.help("use one virtual IP with a load balancer instead: hearth-load-balancing(7)");
-    Ok((!is_true(value("unique_clone_address"))).then_some(caveat))
+    Ok((!is_true(value("unique_clone_address")) && !fails_over).then_some(caveat))
 }
