@@ -20,7 +20,7 @@ use hearth_graph::Management;
 use hearth_types::{Admission, GroupId, GroupSpec, NodeName, ResourceId};
 
 use crate::verdict::General;
-use crate::wanted::{Demand, Wishes, demands, missing, wishes};
+use crate::wanted::{Demand, Targets, demands, missing, targets};
 use crate::{Alive, Alternative, Cause, Placement, Plan, Planned};
 use preferences::Candidate;
 
@@ -37,7 +37,7 @@ pub(crate) struct Planner<'a> {
     record: Record,
     plan: Plan,
     /// Where resources.crm wishes the groups that it names.
-    wishes: Arc<Wishes>,
+    targets: Arc<Targets>,
     /// Every node of the record, in its order.
     nodes: Vec<Node>,
 }
@@ -53,17 +53,17 @@ struct Node {
 
 impl<'a> Planner<'a> {
     pub(crate) fn new(record: &Record, view: &'a Alive) -> Planner<'a> {
-        Planner { view, record: record.clone(), plan: Plan::default(), wishes: Arc::default(), nodes: Vec::new() }
+        Planner { view, record: record.clone(), plan: Plan::default(), targets: Arc::default(), nodes: Vec::new() }
     }
 
     /// Everything that is the same for all groups. `kept`: what is wished by this record, if that is known.
-    fn prepare(&mut self, kept: Option<&Arc<Wishes>>) {
+    fn prepare(&mut self, kept: Option<&Arc<Targets>>) {
         self.confirm_clean();
         let kept = kept.filter(|_| self.plan.actions.is_empty()).cloned();
-        self.wishes = kept.unwrap_or_else(|| Arc::new(wishes(&self.record, self.view)));
+        self.targets = kept.unwrap_or_else(|| Arc::new(targets(&self.record, self.view)));
         let mut groups: BTreeMap<&NodeName, usize> = BTreeMap::new();
         // Only who is not placed by a file goes where the fewest are.
-        if self.wishes.len() < self.record.model.groups.len() {
+        if self.targets.len() < self.record.model.groups.len() {
             self.record.assignments.values().for_each(|it| *groups.entry(&it.node).or_default() += 1);
         }
         let node = |name: &NodeName| Node { groups: groups.get(name).copied().unwrap_or(0), ..self.node(name) };
@@ -80,7 +80,7 @@ impl<'a> Planner<'a> {
         self.prepare(None);
         // A copy of it shares everything.
         let model = self.record.model.clone();
-        for (group, demand) in model.groups.iter().zip(demands(&self.record, self.view, &self.wishes)) {
+        for (group, demand) in model.groups.iter().zip(demands(&self.record, self.view, &self.targets)) {
             let placement = self.place(group, demand);
             self.plan.placements.push(placement);
         }
@@ -91,7 +91,7 @@ impl<'a> Planner<'a> {
     pub(crate) fn run_for<'b>(
         mut self,
         groups: impl IntoIterator<Item = &'b GroupId>,
-        kept: Option<&Arc<Wishes>>,
+        kept: Option<&Arc<Targets>>,
     ) -> Vec<Planned> {
         self.prepare(kept);
         let model = self.record.model.clone();
@@ -143,15 +143,15 @@ impl<'a> Planner<'a> {
         let reach = usable.map(|candidate| candidate.pings).max().unwrap_or(0);
         let here = candidates.iter().find(|candidate| Some(&candidate.node) == node.as_ref());
         let rank = here.map_or(0, |here| here.rank);
-        let wishes = self.wishes.clone();
-        let wish = wishes.get(&group.id);
+        let targets = self.targets.clone();
+        let target = targets.get(&group.id);
         let alternatives = candidates
             .iter()
             .filter(|candidate| Some(&candidate.node) != node.as_ref())
             .map(|candidate| Alternative {
                 node: candidate.node.clone(),
-                against: self.against(group, wish, candidate, reach, rank),
-                could_run: candidate.obstacle.is_none() && words::is_allowed(wish, candidate.at),
+                against: self.against(group, target, candidate, reach, rank),
+                could_run: candidate.obstacle.is_none() && words::is_allowed(target, candidate.at),
             })
             .collect();
         let says = |candidate: &Candidate| candidate.obstacle.as_ref().is_some_and(|obstacle| obstacle.says_way_out);
@@ -161,7 +161,8 @@ impl<'a> Planner<'a> {
             None => candidates.iter().any(says),
         };
         let reason = self.as_of_now(group, reason);
-        let waits_for = wish.and_then(|wish| missing(wish, &wishes, self.included(group))).map(|it| it.group.clone());
+        let waits_for =
+            target.and_then(|target| missing(target, &targets, self.included(group))).map(|it| it.group.clone());
         Placement { group: group.id.clone(), reason, node, alternatives, blocked, says_way_out, demand, waits_for }
     }
 
@@ -183,11 +184,11 @@ impl<'a> Planner<'a> {
         if let Some(held) = self.held(group, current.as_ref()) {
             return self.hold(group, current.as_ref(), held);
         }
-        let wishes = self.wishes.clone();
-        let wish = wishes.get(&group.id).map_or_else(|| Cow::Owned(self.wish_by_preference(group)), Cow::Borrowed);
+        let targets = self.targets.clone();
+        let target = targets.get(&group.id).map_or_else(|| Cow::Owned(self.target_by_preference(group)), Cow::Borrowed);
         match &current {
-            None => self.begin(group, &wish),
-            Some(node) => self.stay_or_go(group, &wish, node),
+            None => self.begin(group, &target),
+            Some(node) => self.stay_or_go(group, &target, node),
         }
     }
 

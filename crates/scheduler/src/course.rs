@@ -2,7 +2,7 @@
 
 use crate::choose::Planner;
 use crate::choose::unmanaged::is_in_maintenance;
-use crate::wanted::{Wish, Wishes, see_again, wishes};
+use crate::wanted::{Target, Targets, see_again, targets};
 use crate::{Alive, Planned};
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -15,7 +15,7 @@ use hearth_types::{GroupId, OnFail};
 #[derive(Clone, Debug, Default)]
 pub struct Course {
     by: Option<(Record, Alive)>,
-    wishes: Arc<Wishes>,
+    targets: Arc<Targets>,
     /// The promoted roles that have a node to go to. They may be waiting for any group that is starting.
     promotions: Vec<GroupId>,
 }
@@ -24,25 +24,25 @@ pub struct Course {
 #[derive(Clone, Debug)]
 pub struct Wished {
     by: (Record, Alive),
-    wishes: Arc<Wishes>,
+    targets: Arc<Targets>,
 }
 
 impl Wished {
     /// Places everything.
     pub fn by(record: Record, view: Alive) -> Wished {
-        Wished { wishes: Arc::new(wishes(&record, &view)), by: (record, view) }
+        Wished { targets: Arc::new(targets(&record, &view)), by: (record, view) }
     }
 }
 
 impl Course {
     /// Goes on to this record. Gives the groups of which a plan can say something else than before; none: all of them.
     pub fn follow(&mut self, record: &Record, view: &Alive) -> Option<BTreeSet<GroupId>> {
-        self.follow_by(record, view, || Arc::new(wishes(record, view)))
+        self.follow_by(record, view, || Arc::new(targets(record, view)))
     }
 
     /// The same for the record by which this was wished.
     pub fn take(&mut self, wished: &Wished) -> Option<BTreeSet<GroupId>> {
-        self.follow_by(&wished.by.0, &wished.by.1, || wished.wishes.clone())
+        self.follow_by(&wished.by.0, &wished.by.1, || wished.targets.clone())
     }
 
     /// Whether it has followed this record last.
@@ -73,7 +73,7 @@ impl Course {
         &mut self,
         record: &Record,
         view: &Alive,
-        place: impl FnOnce() -> Arc<Wishes>,
+        place: impl FnOnce() -> Arc<Targets>,
     ) -> Option<BTreeSet<GroupId>> {
         let concerned = self.concerned(record, view);
         let stands = !view.rules.is_empty() && concerned.as_ref().is_some_and(|groups| self.stands(record, groups));
@@ -86,12 +86,13 @@ impl Course {
             return Some(concerned);
         }
         let changed = match stands {
-            true => see_again(record, view, Arc::make_mut(&mut self.wishes), &concerned),
+            true => see_again(record, view, Arc::make_mut(&mut self.targets), &concerned),
             false => self.renew(record, place()),
         };
         concerned.extend(changed);
-        let around = |wish: &Wish| wish.behind.iter().chain(&wish.ahead).cloned().collect::<Vec<_>>();
-        let neighbours: Vec<GroupId> = concerned.iter().filter_map(|id| self.wishes.get(id)).flat_map(around).collect();
+        let around = |target: &Target| target.behind.iter().chain(&target.ahead).cloned().collect::<Vec<_>>();
+        let neighbours: Vec<GroupId> =
+            concerned.iter().filter_map(|id| self.targets.get(id)).flat_map(around).collect();
         concerned.extend(neighbours);
         if !concerned.is_empty() {
             concerned.extend(self.promotions.iter().cloned());
@@ -102,13 +103,13 @@ impl Course {
     /// The actions for these groups, by the record that it has followed last, in the order of the model.
     pub fn plan_for<'a>(&self, groups: impl IntoIterator<Item = &'a GroupId>) -> Vec<Planned> {
         let Some((record, view)) = &self.by else { return Vec::new() };
-        Planner::new(record, view).run_for(groups, Some(&self.wishes))
+        Planner::new(record, view).run_for(groups, Some(&self.targets))
     }
 
     /// Whether everything is wished where it was: nothing has changed but what runs, and that says nothing of promotions.
     fn stands(&self, record: &Record, concerned: &BTreeSet<GroupId>) -> bool {
         let Some((by, _)) = &self.by else { return false };
-        let has_roles = |id: &GroupId| self.wishes.get(id).is_some_and(|wish| wish.has_roles);
+        let has_roles = |id: &GroupId| self.targets.get(id).is_some_and(|target| target.has_roles);
         record.assignments == by.assignments
             && record.placements == by.placements
             && record.failures == by.failures
@@ -117,15 +118,15 @@ impl Course {
     }
 
     /// Gives the groups of which something else is wished than before.
-    fn renew(&mut self, record: &Record, next: Arc<Wishes>) -> Vec<GroupId> {
+    fn renew(&mut self, record: &Record, next: Arc<Targets>) -> Vec<GroupId> {
         let is_other =
-            |(id, wish): &(&GroupId, &Wish)| !self.wishes.get(*id).is_some_and(|was| was.says_the_same(wish));
+            |(id, target): &(&GroupId, &Target)| !self.targets.get(*id).is_some_and(|was| was.says_the_same(target));
         let changed = next.iter().filter(is_other).map(|(id, _)| id.clone()).collect();
-        let is_due = |(id, wish): &(&GroupId, &Wish)| {
-            !wish.instances.is_empty() && wish.node.is_some() && !record.assignments.contains_key(id)
+        let is_due = |(id, target): &(&GroupId, &Target)| {
+            !target.instances.is_empty() && target.node.is_some() && !record.assignments.contains_key(id)
         };
         self.promotions = next.iter().filter(is_due).map(|(id, _)| id.clone()).collect();
-        self.wishes = next;
+        self.targets = next;
         changed
     }
 }

@@ -19,7 +19,7 @@ pub(crate) use facts::Groups;
 
 /// Where one group should be.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Wish {
+pub(crate) struct Target {
     /// Its node; none: nowhere.
     pub(crate) node: Option<NodeName>,
     /// The place of that node in the record.
@@ -50,7 +50,7 @@ pub(crate) struct Wish {
     pub(crate) instances: Vec<GroupId>,
 }
 
-impl Wish {
+impl Target {
     /// Updates how much of the group is running on its node, and whether it can migrate there.
     fn observe(&mut self, record: &Record, view: &Alive, id: &GroupId) {
         let assigned = record.assignments.get(id).map(|assignment| &assignment.node);
@@ -78,7 +78,7 @@ impl Wish {
     }
 
     /// Whether a plan makes the same of both. What nodes are worth is only told.
-    pub(crate) fn says_the_same(&self, other: &Wish) -> bool {
+    pub(crate) fn says_the_same(&self, other: &Target) -> bool {
         (&self.node, self.members, self.up, self.is_live, &self.after, &self.before)
             == (&other.node, other.members, other.up, other.is_live, &other.after, &other.before)
     }
@@ -113,58 +113,58 @@ pub(crate) struct Dependent {
     pub(crate) has_alternative: bool,
 }
 
-pub(crate) type Wishes = BTreeMap<GroupId, Wish>;
+pub(crate) type Targets = BTreeMap<GroupId, Target>;
 
 /// What the file wishes for the groups of the record; those that it does not name are left out.
-pub(crate) fn wishes(record: &Record, view: &Alive) -> Wishes {
+pub(crate) fn targets(record: &Record, view: &Alive) -> Targets {
     if view.rules.is_empty() {
-        return Wishes::new();
+        return Targets::new();
     }
     let all = Groups::new(record, view);
     let (present, places) = all.place();
-    let mut wishes = Wishes::new();
+    let mut targets = Targets::new();
     for (unit, place) in all.model.units.iter().zip(places).filter(|(unit, _)| !unit.is_fence_device()) {
-        all.wish(unit, place, &mut wishes);
+        all.add_targets(unit, place, &mut targets);
     }
-    all.add_orders(&present, &mut wishes);
-    for (group, wish) in &mut wishes {
-        wish.observe(record, view, group);
+    all.add_orders(&present, &mut targets);
+    for (group, target) in &mut targets {
+        target.observe(record, view, group);
     }
-    let groups = wishes.keys().cloned().collect();
-    take_down(&mut wishes, groups);
-    wishes
+    let groups = targets.keys().cloned().collect();
+    take_down(&mut targets, groups);
+    targets
 }
 
 /// Brings what runs to the record, where something has changed of these groups. Gives those of which it is otherwise now.
 pub(crate) fn see_again(
     record: &Record,
     view: &Alive,
-    wishes: &mut Wishes,
+    targets: &mut Targets,
     changed: &BTreeSet<GroupId>,
 ) -> Vec<GroupId> {
     let mut open: Vec<GroupId> = changed.iter().cloned().collect();
     let mut before: BTreeMap<GroupId, (usize, bool)> = BTreeMap::new();
     while let Some(id) = open.pop() {
-        let Some(wish) = wishes.get_mut(&id).filter(|_| !before.contains_key(&id)) else { continue };
-        let was = (wish.up, wish.is_live);
-        wish.observe(record, view, &id);
-        open.extend(wish.behind.iter().cloned());
+        let Some(target) = targets.get_mut(&id).filter(|_| !before.contains_key(&id)) else { continue };
+        let was = (target.up, target.is_live);
+        target.observe(record, view, &id);
+        open.extend(target.behind.iter().cloned());
         before.insert(id, was);
     }
-    take_down(wishes, before.keys().cloned().collect());
-    before.retain(|id, was| wishes.get(id).is_some_and(|wish| (wish.up, wish.is_live) != *was));
+    take_down(targets, before.keys().cloned().collect());
+    before.retain(|id, was| targets.get(id).is_some_and(|target| (target.up, target.is_live) != *was));
     before.into_keys().collect()
 }
 
 /// Counts as down the members that lack a mandatory predecessor, beginning with these groups and following their dependents.
-fn take_down(wishes: &mut Wishes, mut open: Vec<GroupId>) {
+fn take_down(targets: &mut Targets, mut open: Vec<GroupId>) {
     while let Some(id) = open.pop() {
-        let Some(wish) = wishes.get(&id) else { continue };
-        let lacking = missing(wish, wishes, ALL).map(|missing| missing.from);
-        let Some(from) = lacking.filter(|from| *from < wish.up || wish.is_live) else { continue };
-        open.extend(wish.behind.iter().cloned());
-        if let Some(wish) = wishes.get_mut(&id) {
-            (wish.up, wish.is_live) = (wish.up.min(from), false);
+        let Some(target) = targets.get(&id) else { continue };
+        let lacking = missing(target, targets, ALL).map(|missing| missing.from);
+        let Some(from) = lacking.filter(|from| *from < target.up || target.is_live) else { continue };
+        open.extend(target.behind.iter().cloned());
+        if let Some(target) = targets.get_mut(&id) {
+            (target.up, target.is_live) = (target.up.min(from), false);
         }
     }
 }
@@ -184,17 +184,18 @@ pub(crate) struct Missing<'a> {
 ///
 /// The first `running` members need only the predecessors that they may not run without. The others have yet to start, and
 /// also wait for predecessors that are about to start.
-pub(crate) fn missing<'a>(wish: &'a Wish, wishes: &Wishes, running: usize) -> Option<Missing<'a>> {
+pub(crate) fn missing<'a>(target: &'a Target, targets: &Targets, running: usize) -> Option<Missing<'a>> {
     let is_unmet = |after: &&After| {
         let starts = after.from >= running;
         let is_up = |(group, needs): &(GroupId, usize)| {
-            wishes.get(group).is_none_or(|wish| wish.up >= *needs || (wish.is_live && !starts))
+            targets.get(group).is_none_or(|target| target.up >= *needs || (target.is_live && !starts))
         };
-        let comes = |(group, needs): &(GroupId, usize)| wishes.get(group).is_some_and(|wish| wish.members >= *needs);
+        let comes =
+            |(group, needs): &(GroupId, usize)| targets.get(group).is_some_and(|target| target.members >= *needs);
         let counts = after.propagates || (starts && (after.is_strict || after.any.iter().any(comes)));
         counts && !after.any.iter().any(is_up)
     };
-    let after = wish.after.iter().filter(is_unmet).min_by_key(|after| after.from)?;
+    let after = target.after.iter().filter(is_unmet).min_by_key(|after| after.from)?;
     after.any.first().map(|(group, _)| Missing { group, from: after.from })
 }
 
@@ -210,15 +211,15 @@ pub(crate) fn permitted_members(record: &Record, group: &GroupSpec) -> usize {
 }
 
 impl Groups<'_> {
-    /// Returns the wish for a group on the node at `at`, where the placement runs `placed` members of its unit.
-    fn on_node(&self, unit: &Unit, id: &GroupId, at: Option<usize>, placed: usize) -> Wish {
+    /// Returns the target of a group on the node at `at`, where the placement runs `placed` members of its unit.
+    fn on_node(&self, unit: &Unit, id: &GroupId, at: Option<usize>, placed: usize) -> Target {
         // The cluster state may be newer than this node's file and have more members.
         let is_whole = placed >= unit.running(&self.model.defaults).len();
         let at = at.filter(|_| is_whole || has_limits(self.record));
         let group = self.record.model.group(id).filter(|_| at.is_some());
         let permitted = group.map_or(0, |group| permitted_members(self.record, group));
         let members = if is_whole { permitted } else { permitted.min(placed) };
-        Wish { node: at.map(|at| self.record.node_order[at].clone()), at, members, ..Wish::default() }
+        Target { node: at.map(|at| self.record.node_order[at].clone()), at, members, ..Target::default() }
     }
 
     /// Returns the index in `place.nodes` for each instance of a clone. A numbered instance stays on its node if it can.
@@ -236,37 +237,37 @@ impl Groups<'_> {
         kept.into_iter().map(|seat| seat.or_else(|| free.next())).collect()
     }
 
-    fn wish(&self, unit: &Unit, place: Place, wishes: &mut Wishes) {
+    fn add_targets(&self, unit: &Unit, place: Place, targets: &mut Targets) {
         if unit.clone.is_none() {
             let id = GroupId::from(unit.id().text.as_str());
             let is_live = |member| unit.meta_of(member, &self.model.defaults).migrates == Some(true);
             let migrates = unit.members.iter().all(is_live);
-            let wish =
+            let target =
                 self.on_node(unit, &id, place.nodes.first().copied(), place.members.first().copied().unwrap_or(0));
-            wishes.insert(id, Wish { scores: place.scores, migrates, ..wish });
+            targets.insert(id, Target { scores: place.scores, migrates, ..target });
             return;
         }
         let (rights, instances) = (self.rights(unit), self.all(unit, false));
         let has_roles = !rights.is_empty();
         for (id, seat) in instances.iter().zip(self.seats(unit, &instances, &place)) {
-            let wish =
+            let target =
                 self.on_node(unit, id, seat.map(|seat| place.nodes[seat]), seat.map_or(0, |seat| place.members[seat]));
-            wishes.insert(id.clone(), Wish { has_roles, ..wish });
+            targets.insert(id.clone(), Target { has_roles, ..target });
         }
         if unit.meta(&self.model.defaults).ordered == Some(true) {
-            self.start_one_by_one(&instances, wishes);
+            self.start_one_by_one(&instances, targets);
         }
         // Whoever has the right where it should be keeps it.
         let here = |right: &GroupId| self.node_of(right).filter(|at| place.promoted.contains(at));
         let kept: Vec<usize> = rights.iter().filter_map(here).collect();
         let mut free = place.promoted.iter().filter(|at| !kept.contains(at));
         for right in &rights {
-            let wish = self.on_node(unit, right, here(right).or_else(|| free.next().copied()), ALL);
-            wishes.insert(
+            let target = self.on_node(unit, right, here(right).or_else(|| free.next().copied()), ALL);
+            targets.insert(
                 right.clone(),
-                Wish { scores: place.scores.clone(), has_roles, instances: instances.clone(), ..wish },
+                Target { scores: place.scores.clone(), has_roles, instances: instances.clone(), ..target },
             );
-            self.order_role(right, &instances, wishes);
+            self.order_role(right, &instances, targets);
         }
     }
 }

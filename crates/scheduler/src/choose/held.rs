@@ -3,7 +3,7 @@
 
 use super::{Choice, General, Planner};
 use crate::Cause;
-use crate::wanted::{Wish, permitted_members};
+use crate::wanted::{Target, permitted_members};
 use alloc::format;
 use alloc::string::String;
 use hearth_cib::{Entry, MemberState};
@@ -50,10 +50,10 @@ impl Planner<'_> {
         }
         let reason = format!("{node} {why}");
         if self.nodes.iter().any(|it| it.name == node && it.general.lets_run()) {
-            if let Some(wish) = self.wishes.get(&group.id).cloned() {
+            if let Some(target) = self.targets.get(&group.id).cloned() {
                 let at = self.record.node_order.iter().position(|name| *name == node);
                 let members = permitted_members(&self.record, group);
-                return self.begin(group, &Wish { node: Some(node), at, members, ..wish });
+                return self.begin(group, &Target { node: Some(node), at, members, ..target });
             }
             let choice = Choice { node, cause: Cause::Placed, reason: reason.clone() };
             let refused = self.assign(group, choice).err();

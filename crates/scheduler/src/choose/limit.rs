@@ -3,7 +3,7 @@
 use super::Planner;
 use crate::Cause;
 use crate::verdict::General;
-use crate::wanted::{Wish, missing};
+use crate::wanted::{Target, missing};
 use alloc::format;
 use alloc::string::String;
 use hearth_cib::Entry;
@@ -24,8 +24,8 @@ impl Planner<'_> {
     }
 
     /// Returns how much of a group should be running.
-    pub(super) fn extent(&self, group: &GroupSpec, wish: &Wish) -> Extent {
-        let (members, lacking) = (wish.members, missing(wish, &self.wishes, self.included(group)));
+    pub(super) fn extent(&self, group: &GroupSpec, target: &Target) -> Extent {
+        let (members, lacking) = (target.members, missing(target, &self.targets, self.included(group)));
         if let Some(lacking) = lacking.filter(|lacking| lacking.from <= members && lacking.from < group.resources.len())
         {
             return Extent { members: lacking.from, reason: Some(format!("{} must run before it", lacking.group)) };
@@ -76,7 +76,7 @@ impl Planner<'_> {
     ) -> Option<(String, Option<String>)> {
         let reason = self.disabled_reason(group.resources.first()?)?;
         let Some(node) = current else { return Some((reason.clone(), Some(reason))) };
-        let waits = self.wishes.get(&group.id).is_some_and(|wish| self.stops_first(wish, 0).is_some());
+        let waits = self.targets.get(&group.id).is_some_and(|target| self.stops_first(target, 0).is_some());
         if waits || !General::of(&self.record, self.view, node).can_act() {
             return None;
         }

@@ -2,7 +2,7 @@
 
 use super::{Planner, unmanaged};
 use crate::verdict::{General, Obstacle, obstacle_by};
-use crate::wanted::{ALL, Dependent, Wish, missing};
+use crate::wanted::{ALL, Dependent, Target, missing};
 use hearth_cib::ResourceState;
 use hearth_graph::Management;
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec};
@@ -23,44 +23,49 @@ impl Planner<'_> {
     }
 
     /// Returns a dependent that has yet to stop before a group may stop all but its first `kept` members.
-    pub(super) fn stops_first<'w>(&self, wish: &'w Wish, kept: usize) -> Option<&'w Dependent> {
+    pub(super) fn stops_first<'w>(&self, target: &'w Target, kept: usize) -> Option<&'w Dependent> {
         let holds_up = |later: &&Dependent| {
             let Some(group) = self.record.model.group(&later.group) else { return false };
             let is_stopping = || {
                 let Some(assignment) = self.record.assignments.get(&group.id) else { return true };
-                let is_stranded = |wish: &Wish| {
-                    let running = missing(wish, &self.wishes, ALL).map_or(ALL, |missing| missing.from);
-                    running.min(wish.members) <= later.from && self.is_managed(group)
+                let is_stranded = |target: &Target| {
+                    let running = missing(target, &self.targets, ALL).map_or(ALL, |missing| missing.from);
+                    running.min(target.members) <= later.from && self.is_managed(group)
                 };
-                let leaves = |wish: &Wish| wish.node.as_ref() != Some(&assignment.node) || is_stranded(wish);
-                self.included(group) <= later.from || self.wishes.get(&group.id).is_some_and(leaves)
+                let leaves = |target: &Target| target.node.as_ref() != Some(&assignment.node) || is_stranded(target);
+                self.included(group) <= later.from || self.targets.get(&group.id).is_some_and(leaves)
             };
             // A dependent that keeps running holds up nothing if the order is optional, another instance serves it, or the
             // group migrates.
-            ((later.is_strict && !later.has_alternative && !wish.is_live) || is_stopping())
+            ((later.is_strict && !later.has_alternative && !target.is_live) || is_stopping())
                 && self.is_active(group, later.from, |node| self.record.is_admitted(node))
         };
-        wish.before.iter().filter(|later| later.needs > kept).find(holds_up)
+        target.before.iter().filter(|later| later.needs > kept).find(holds_up)
     }
 
     /// Returns a mandatory dependent that lost its predecessor and is stopping for that reason. If the predecessor started now,
     /// the dependent might keep running on what it had from the previous instance.
-    pub(super) fn stale_dependent<'w>(&self, wish: &'w Wish) -> Option<&'w GroupId> {
-        wish.before.iter().filter(|later| later.is_strict).map(|later| &later.group).find(|later| self.will_stop(later))
+    pub(super) fn stale_dependent<'w>(&self, target: &'w Target) -> Option<&'w GroupId> {
+        target
+            .before
+            .iter()
+            .filter(|later| later.is_strict)
+            .map(|later| &later.group)
+            .find(|later| self.will_stop(later))
     }
 
     /// Returns true if a group is active without a predecessor, and nothing keeps it from stopping.
     fn will_stop(&self, id: &GroupId) -> bool {
         let mut id = id;
         // Bounded, because orders may form a cycle.
-        for _ in 0..self.wishes.len() {
-            let Some((group, wish)) = self.record.model.group(id).zip(self.wishes.get(id)) else { return false };
-            let Some(lacking) = missing(wish, &self.wishes, ALL) else { return false };
+        for _ in 0..self.targets.len() {
+            let Some((group, target)) = self.record.model.group(id).zip(self.targets.get(id)) else { return false };
+            let Some(lacking) = missing(target, &self.targets, ALL) else { return false };
             let can_stop = |node: &NodeName| self.obstacle_in_place(group, node).is_none_or(|it| it.leave.is_some());
             if !self.is_managed(group) || !self.is_active(group, lacking.from, can_stop) {
                 return false;
             }
-            match self.stops_first(wish, lacking.from).filter(|_| self.included(group) > lacking.from) {
+            match self.stops_first(target, lacking.from).filter(|_| self.included(group) > lacking.from) {
                 Some(later) => id = &later.group,
                 None => return true,
             }
@@ -70,26 +75,26 @@ impl Planner<'_> {
 
     /// Returns an instance that a promotion must wait for. The instance with the newest data often starts slowest, and reports
     /// its score only then.
-    pub(super) fn starting_instance<'w>(&self, role: &'w Wish) -> Option<&'w GroupId> {
+    pub(super) fn starting_instance<'w>(&self, role: &'w Target) -> Option<&'w GroupId> {
         role.instances.iter().find(|instance| self.is_starting(instance))
     }
 
     /// Returns true if a group is starting, or is waiting for nothing but groups that are. Such a wait always ends.
     fn is_starting(&self, id: &GroupId) -> bool {
         let mut id = id;
-        for _ in 0..self.wishes.len() {
-            let Some((group, wish)) = self.record.model.group(id).zip(self.wishes.get(id)) else { return false };
-            let Some(node) = wish.node.as_ref().filter(|_| wish.up < wish.members) else { return false };
+        for _ in 0..self.targets.len() {
+            let Some((group, target)) = self.record.model.group(id).zip(self.targets.get(id)) else { return false };
+            let Some(node) = target.node.as_ref().filter(|_| target.up < target.members) else { return false };
             let has_failed = |member: &ResourceSpec| {
                 let state = self.record.states.get(&(member.id.clone(), node.clone()));
                 matches!(state, Some(ResourceState::Failed | ResourceState::Blocked | ResourceState::Unknown))
             };
             let is_hindered = self.obstacle_in_place(group, node).is_some() || group.resources.iter().any(has_failed);
             let is_held_elsewhere = self.record.check_exclusive(group, node).is_err();
-            if is_hindered || is_held_elsewhere || !self.is_managed(group) || !wish.instances.is_empty() {
+            if is_hindered || is_held_elsewhere || !self.is_managed(group) || !target.instances.is_empty() {
                 return false;
             }
-            match missing(wish, &self.wishes, self.included(group)) {
+            match missing(target, &self.targets, self.included(group)) {
                 Some(lacking) => id = lacking.group,
                 None => return true,
             }

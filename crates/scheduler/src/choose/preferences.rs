@@ -6,7 +6,7 @@ use super::words::first_reason;
 use super::{Node, Planner, since};
 use crate::Cause;
 use crate::verdict::{General, Obstacle, obstacle_by};
-use crate::wanted::{Wish, permitted_members};
+use crate::wanted::{Target, permitted_members};
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_placement::{Rank, Score};
@@ -38,7 +38,7 @@ impl Candidate {
 
 impl Planner<'_> {
     /// Returns where a group that resources.crm does not define should be.
-    pub(super) fn wish_by_preference(&self, group: &GroupSpec) -> Wish {
+    pub(super) fn target_by_preference(&self, group: &GroupSpec) -> Target {
         let candidates = self.last_resorts(group, self.candidates(group));
         let current = self.record.assignments.get(&group.id).map(|assignment| &assignment.node);
         let here = candidates.iter().find(|candidate| Some(&candidate.node) == current);
@@ -48,13 +48,13 @@ impl Planner<'_> {
             Some(Obstacle { at_once: false, .. }) => best().or(here),
             _ => best(),
         };
-        let Some(chosen) = chosen else { return Wish::default() };
-        Wish {
+        let Some(chosen) = chosen else { return Target::default() };
+        Target {
             node: Some(chosen.node.clone()),
             at: chosen.at,
             members: permitted_members(&self.record, group),
             grounds: (Some(&chosen.node) != current).then(|| grounds(chosen, here, &candidates)),
-            ..Wish::default()
+            ..Target::default()
         }
     }
 

@@ -149,8 +149,8 @@ impl Planner<'_> {
             }
             Clause::GoesHome => self.record.model.auto_failback != AutoFailback::On,
             Clause::Scored(words) => {
-                let wished = assignment.zip(self.wishes.get(&group.id));
-                wished.is_none_or(|(at, wish)| self.merit(wish, &at.node) != *words)
+                let wished = assignment.zip(self.targets.get(&group.id));
+                wished.is_none_or(|(at, target)| self.merit(target, &at.node) != *words)
             }
             Clause::ReachesFewer(node) => {
                 self.record.nodes.contains_key(node) && !assignment.is_some_and(|at| self.outreaches(&at.node))

@@ -3,7 +3,7 @@
 use super::{Choice, Planner, since};
 use crate::Cause;
 use crate::verdict::{General, Obstacle};
-use crate::wanted::{ALL, Wish, has_limits, missing, permitted_members};
+use crate::wanted::{ALL, Target, has_limits, missing, permitted_members};
 use alloc::format;
 use alloc::string::{String, ToString};
 use hearth_cib::Entry;
@@ -11,21 +11,21 @@ use hearth_types::{GroupSpec, NodeName, OpAction};
 
 impl Planner<'_> {
     /// Starts a group that has no node, unless it must wait.
-    pub(super) fn begin(&mut self, group: &GroupSpec, wish: &Wish) -> (String, Option<String>) {
-        let Some(node) = &wish.node else {
+    pub(super) fn begin(&mut self, group: &GroupSpec, target: &Target) -> (String, Option<String>) {
+        let Some(node) = &target.node else {
             let why = self.nowhere(group);
             return (why.clone(), Some(why));
         };
-        let extent = self.extent(group, wish);
+        let extent = self.extent(group, target);
         let lacks = extent.reason.clone().filter(|_| extent.members == 0);
         let unheard = || self.unheard(group).map(|node| format!("{node} is still checking what runs there"));
-        let stale = || self.stale_dependent(wish).map(|later| format!("{later} must stop before it starts again"));
-        let starting = || self.starting_instance(wish).map(|instance| format!("{instance} is still starting"));
+        let stale = || self.stale_dependent(target).map(|later| format!("{later} must stop before it starts again"));
+        let starting = || self.starting_instance(target).map(|instance| format!("{instance} is still starting"));
         let undefined = || self.undefined_here(group);
         if let Some(why) = lacks.or_else(undefined).or_else(unheard).or_else(stale).or_else(starting) {
             return (format!("waits: {why}"), Some(why));
         }
-        let choice = self.choice(group, wish, node, Cause::Placed);
+        let choice = self.choice(group, target, node, Cause::Placed);
         let reason = choice.reason.clone();
         match self.set_limit(group, &extent).and_then(|()| self.assign(group, choice)) {
             Ok(()) => (reason, None),
@@ -40,22 +40,23 @@ impl Planner<'_> {
         let is_from_crm = !self.view.rules.is_empty() && (group.preferred.is_empty() || group.is_copy());
         let is_complete = || self.record.node_order.iter().all(|node| self.view.alive.contains(node));
         let why = "resources.crm on the DC does not define it; copy the file there and run `hearth reload`";
-        (is_from_crm && !self.wishes.contains_key(&group.id) && is_complete()).then(|| why.into())
+        (is_from_crm && !self.targets.contains_key(&group.id) && is_complete()).then(|| why.into())
     }
 
     /// Keeps a group on its node, moves it or stops it.
     pub(super) fn stay_or_go(
         &mut self,
         group: &GroupSpec,
-        wish: &Wish,
+        target: &Target,
         current: &NodeName,
     ) -> (String, Option<String>) {
         let obstacle = self.obstacle_in_place(group, current);
-        let lacks = missing(wish, &self.wishes, ALL).map(|it| format!("{} must run before it, and does not", it.group));
-        let stays = wish.node.as_ref() == Some(current) && (lacks.is_none() || has_limits(&self.record));
-        let extent = stays.then(|| self.extent(group, wish));
+        let lacks =
+            missing(target, &self.targets, ALL).map(|it| format!("{} must run before it, and does not", it.group));
+        let stays = target.node.as_ref() == Some(current) && (lacks.is_none() || has_limits(&self.record));
+        let extent = stays.then(|| self.extent(group, target));
         let kept = extent.as_ref().map_or(0, |extent| extent.members);
-        let stops_first = self.stops_first(wish, kept).filter(|_| !stays || kept < self.included(group));
+        let stops_first = self.stops_first(target, kept).filter(|_| !stays || kept < self.included(group));
         let is_permitted_part = kept == permitted_members(&self.record, group);
         if let Some(Obstacle { leave: None, text, .. }) = &obstacle {
             // Silence proves nothing, so the group waits where it is. An operator can still stop and start its members.
@@ -75,19 +76,20 @@ impl Planner<'_> {
         if let Some(extent) = extent {
             let refused = self.set_limit(group, &extent).err();
             let uncovered = self.cover_members(group, current);
-            let fault = obstacle.as_ref().filter(|_| is_permitted_part && !group.is_copy() && !wish.has_alternative());
+            let fault =
+                obstacle.as_ref().filter(|_| is_permitted_part && !group.is_copy() && !target.has_alternative());
             let fault = fault.map(stranded);
             let blocked = fault.or(extent.reason).or(refused).or(uncovered);
             return (self.reason_of(group), blocked.or_else(|| self.unmet_request(group, current)));
         }
         let cause = obstacle.as_ref().and_then(|obstacle| obstacle.leave).unwrap_or(Cause::Wished);
-        let (cause, reason) = match (&wish.node, lacks, &obstacle) {
+        let (cause, reason) = match (&target.node, lacks, &obstacle) {
             (Some(node), None, _) => {
                 let choice = match &obstacle {
                     Some(it) => Choice { node: node.clone(), cause, reason: since::hindered(current, &it.text) },
-                    None => self.choice(group, wish, node, cause),
+                    None => self.choice(group, target, node, cause),
                 };
-                return match wish.is_live {
+                return match target.is_live {
                     true => self.move_live(group, current, choice),
                     false => self.move_away(group, current, choice),
                 };
@@ -102,12 +104,12 @@ impl Planner<'_> {
     }
 
     /// Returns why a group goes to `node`. `cause` applies if the scores alone have decided.
-    fn choice(&self, group: &GroupSpec, wish: &Wish, node: &NodeName, cause: Cause) -> Choice {
+    fn choice(&self, group: &GroupSpec, target: &Target, node: &NodeName, cause: Cause) -> Choice {
         let requested = self.record.placements.get(&group.id).filter(|placement| placement.allows(node));
-        let (cause, reason) = match (requested, &wish.grounds) {
+        let (cause, reason) = match (requested, &target.grounds) {
             (Some(placement), _) => (Cause::Requested, placement.by.clone()),
             (None, Some(grounds)) => grounds.clone(),
-            (None, None) => (cause, self.merit(wish, node)),
+            (None, None) => (cause, self.merit(target, node)),
         };
         Choice { node: node.clone(), cause, reason }
     }
@@ -142,7 +144,7 @@ impl Planner<'_> {
         if let Some(member) = group.resources.iter().find(|member| self.record.flag(&member.id, current).is_some()) {
             return (reason, Some(format!("{} is being stopped on {current}", member.id)));
         }
-        if let Some(instance) = self.wishes.get(&group.id).and_then(|wish| self.starting_instance(wish)) {
+        if let Some(instance) = self.targets.get(&group.id).and_then(|target| self.starting_instance(target)) {
             return (reason, Some(format!("{instance} is still starting")));
         }
         let refused = self.assign(group, choice).err();

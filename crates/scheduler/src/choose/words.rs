@@ -1,7 +1,7 @@
 //! Why a group goes where it goes, or nowhere, in words.
 
 use super::{Candidate, Planner, since};
-use crate::wanted::Wish;
+use crate::wanted::Target;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -44,7 +44,7 @@ impl Planner<'_> {
     pub(super) fn against(
         &self,
         group: &GroupSpec,
-        wish: Option<&Wish>,
+        target: Option<&Target>,
         candidate: &Candidate,
         reach: u16,
         rank: usize,
@@ -52,11 +52,12 @@ impl Planner<'_> {
         if let Some(obstacle) = &candidate.obstacle {
             return obstacle.text.clone();
         }
-        if let Some(wish) = wish {
-            let wins = |placement: &&RequestedPlacement| wish.node.as_ref().is_some_and(|node| placement.allows(node));
+        if let Some(target) = target {
+            let wins =
+                |placement: &&RequestedPlacement| target.node.as_ref().is_some_and(|node| placement.allows(node));
             return match self.record.placements.get(&group.id).filter(wins) {
                 Some(placement) if !placement.allows(&candidate.node) => format!("could run it; {} wins", placement.by),
-                _ => outscored(wish, candidate.at),
+                _ => outscored(target, candidate.at),
             };
         }
         if candidate.pings < reach {
@@ -77,11 +78,11 @@ impl Planner<'_> {
     }
 
     /// What speaks for a node.
-    pub(super) fn merit(&self, wish: &Wish, node: &NodeName) -> String {
+    pub(super) fn merit(&self, target: &Target, node: &NodeName) -> String {
         let at = self.record.node_order.iter().position(|name| name == node);
-        match at.and_then(|at| wish.scores.get(at)).filter(|score| score.value() > 0) {
+        match at.and_then(|at| target.scores.get(at)).filter(|score| score.value() > 0) {
             Some(score) => since::scored(*score),
-            None if wish.scores.is_empty() => "a copy of it runs on each node".into(),
+            None if target.scores.is_empty() => "a copy of it runs on each node".into(),
             None => "by resources.crm no other node is better".into(),
         }
     }
@@ -106,16 +107,16 @@ impl Planner<'_> {
 }
 
 /// Whether resources.crm lets the node at that place of the record run the group, if it names that at all.
-pub(super) fn is_allowed(wish: Option<&Wish>, node: Option<usize>) -> bool {
-    let Some(wish) = wish else { return true };
-    let is_scored = |at: usize| at < wish.scores.len();
-    wish.at.is_some_and(|best| is_scored(best) && (Some(best) == node || node.is_some_and(is_scored)))
+pub(super) fn is_allowed(target: Option<&Target>, node: Option<usize>) -> bool {
+    let Some(target) = target else { return true };
+    let is_scored = |at: usize| at < target.scores.len();
+    target.at.is_some_and(|best| is_scored(best) && (Some(best) == node || node.is_some_and(is_scored)))
 }
 
 /// What speaks against a node that could run it.
-fn outscored(wish: &Wish, node: Option<usize>) -> String {
-    let score = |at: usize| wish.scores.get(at).copied();
-    let best = wish.node.as_ref().zip(wish.at).and_then(|(name, at)| Some((name, at, score(at)?)));
+fn outscored(target: &Target, node: Option<usize>) -> String {
+    let score = |at: usize| target.scores.get(at).copied();
+    let best = target.node.as_ref().zip(target.at).and_then(|(name, at)| Some((name, at, score(at)?)));
     match (node.and_then(score), best) {
         (_, Some((_, best, _))) if Some(best) == node => "could run it".into(),
         (Some(own), Some((name, _, highest))) => {

@@ -3,7 +3,7 @@
 //! This does not follow from the actual placement, or a resource that no node can run would look healthy. It comes from a
 //! placement on the same online nodes without any failure.
 
-use super::Wishes;
+use super::Targets;
 use super::facts::Groups;
 use crate::Alive;
 use crate::choose::unmanaged::is_in_maintenance;
@@ -27,11 +27,11 @@ pub enum Demand {
 }
 
 /// Returns the demand for every group of the cluster state, in their order.
-pub(crate) fn demands(record: &Record, view: &Alive, wishes: &Wishes) -> Vec<Demand> {
-    let is_whole = |group: &GroupSpec| wishes.get(&group.id).is_none_or(|wish| wish.up == group.resources.len());
+pub(crate) fn demands(record: &Record, view: &Alive, targets: &Targets) -> Vec<Demand> {
+    let is_whole = |group: &GroupSpec| targets.get(&group.id).is_none_or(|target| target.up == group.resources.len());
     let reduced = match record.model.groups.iter().all(is_whole) {
         true => BTreeMap::new(),
-        false => Groups::new(record, view).demands(wishes),
+        false => Groups::new(record, view).demands(targets),
     };
     let demand = |group: &GroupSpec| match (record.overrides.enabled_members(group).len(), reduced.get(&group.id)) {
         (0, _) => Demand::Disabled,
@@ -44,7 +44,7 @@ pub(crate) fn demands(record: &Record, view: &Alive, wishes: &Wishes) -> Vec<Dem
 
 impl Groups<'_> {
     /// Returns the demand for the groups of resources.crm that need not run as a whole.
-    fn demands(&self, wishes: &Wishes) -> BTreeMap<GroupId, Demand> {
+    fn demands(&self, targets: &Targets) -> BTreeMap<GroupId, Demand> {
         let (record, mut present) = (self.record, self.running());
         for (at, node) in record.node_order.iter().enumerate() {
             let is_online =
@@ -62,7 +62,7 @@ impl Groups<'_> {
         let all_enabled = present.place();
         let mut demands = BTreeMap::new();
         for (unit, (place, enabled)) in self.model.units.iter().zip(faultless.iter().zip(&all_enabled)) {
-            self.add_demands(unit, place, enabled, wishes, &mut demands);
+            self.add_demands(unit, place, enabled, targets, &mut demands);
         }
         demands
     }
@@ -73,7 +73,7 @@ impl Groups<'_> {
         unit: &Unit,
         place: &Place,
         enabled: &Place,
-        wishes: &Wishes,
+        targets: &Targets,
         demands: &mut BTreeMap<GroupId, Demand>,
     ) {
         let (instances, roles) = (self.all(unit, false), self.rights(unit));
@@ -90,7 +90,7 @@ impl Groups<'_> {
         let count = place.nodes.len().max(1);
         // The instances that are in use count first, then those that would be without the faults.
         let mut mark_spare = |groups: &[GroupId], nodes: &[usize], count: usize| {
-            let is_used = |id: &GroupId| wishes.get(id).is_some_and(|wish| wish.node.is_some());
+            let is_used = |id: &GroupId| targets.get(id).is_some_and(|target| target.node.is_some());
             let known = groups.iter().enumerate().filter(|(_, id)| self.record.model.group(id).is_some());
             let mut ranked: Vec<(usize, &GroupId)> = known.collect();
             ranked.sort_by_key(|(at, id)| (!is_used(id), !nodes.contains(at)));

@@ -1,26 +1,26 @@
 //! Translates the orders between units of resources.crm into orders between groups of the cluster state.
 
 use super::facts::Groups;
-use super::{ALL, After, Dependent, Wish, Wishes, has_limits};
+use super::{ALL, After, Dependent, Target, Targets, has_limits};
 use alloc::vec;
 use alloc::vec::Vec;
 use hearth_placement::{Before, Present};
 use hearth_types::{GroupId, NodeName, copy_name, plain_name};
 
 impl Groups<'_> {
-    /// Adds all order constraints to the wishes.
-    pub(super) fn add_orders(&self, present: &Present<'_>, wishes: &mut Wishes) {
+    /// Adds all order constraints to the targets.
+    pub(super) fn add_orders(&self, present: &Present<'_>, targets: &mut Targets) {
         // The executor keeps the order within a group.
         let joins_groups = |it: &Before| (it.first, it.first_promoted) != (it.then, it.then_promoted);
-        present.orders().filter(joins_groups).for_each(|before| self.add_start_order(&before, wishes));
-        present.ends().filter(joins_groups).for_each(|end| self.add_stop_order(&end, wishes));
-        link_neighbours(wishes);
+        present.orders().filter(joins_groups).for_each(|before| self.add_start_order(&before, targets));
+        present.ends().filter(joins_groups).for_each(|end| self.add_stop_order(&end, targets));
+        link_neighbours(targets);
     }
 
     /// Lets the instances of a clone start in the order of their nodes, and stop in reverse.
-    pub(super) fn start_one_by_one(&self, instances: &[GroupId], wishes: &mut Wishes) {
+    pub(super) fn start_one_by_one(&self, instances: &[GroupId], targets: &mut Targets) {
         for (at, id) in instances.iter().enumerate() {
-            let Some(wish) = wishes.get_mut(id) else { continue };
+            let Some(target) = targets.get_mut(id) else { continue };
             let needs = self.needed_members(id, None);
             let after = |first: &GroupId| After {
                 any: vec![(first.clone(), needs)],
@@ -36,21 +36,21 @@ impl Groups<'_> {
                 is_strict: false,
                 has_alternative: false,
             };
-            wish.after.extend(instances[..at].iter().map(after));
-            wish.before.extend(instances[at + 1..].iter().map(dependent));
+            target.after.extend(instances[..at].iter().map(after));
+            target.before.extend(instances[at + 1..].iter().map(dependent));
         }
     }
 
     /// Lets an instance be promoted while it is running, and demoted before it stops.
-    pub(super) fn order_role(&self, right: &GroupId, instances: &[GroupId], wishes: &mut Wishes) {
+    pub(super) fn order_role(&self, right: &GroupId, instances: &[GroupId], targets: &mut Targets) {
         for (node, instance) in self.record.node_order.iter().zip(instances) {
             let needs = self.needed_members(instance, None);
-            if let Some(wish) = wishes.get_mut(right).filter(|wish| wish.node.as_ref() == Some(node)) {
+            if let Some(target) = targets.get_mut(right).filter(|target| target.node.as_ref() == Some(node)) {
                 let any = vec![(instance.clone(), needs)];
-                wish.after.push(After { any, from: 0, is_strict: true, propagates: true, choice: None });
+                target.after.push(After { any, from: 0, is_strict: true, propagates: true, choice: None });
             }
-            if let Some(wish) = wishes.get_mut(instance).filter(|_| self.may_hold(right, node)) {
-                wish.before.push(Dependent {
+            if let Some(target) = targets.get_mut(instance).filter(|_| self.may_hold(right, node)) {
+                target.before.push(Dependent {
                     group: right.clone(),
                     from: 0,
                     needs,
@@ -91,13 +91,13 @@ impl Groups<'_> {
 
     /// Returns the instances that a start waits for because of `clone-min`, preferring those that are running already. If too few
     /// can run, the placement has given the mandatory dependents no node.
-    fn required_instances(&self, before: &Before, instances: &[GroupId], wishes: &Wishes) -> Vec<GroupId> {
+    fn required_instances(&self, before: &Before, instances: &[GroupId], targets: &Targets) -> Vec<GroupId> {
         let min = self.model.units[before.first].meta(&self.model.defaults).min_instances.unwrap_or(0) as usize;
         if min < 2 || instances.len() < 2 || before.choice.is_some() {
             return Vec::new();
         }
         let is_down = |id: &GroupId| {
-            let (group, node) = (self.record.model.group(id)?, wishes.get(id)?.node.as_ref()?);
+            let (group, node) = (self.record.model.group(id)?, targets.get(id)?.node.as_ref()?);
             Some(!group.resources.iter().all(|member| self.record.is_started(&member.id, node)))
         };
         let mut placed: Vec<_> = instances.iter().filter_map(|id| Some((is_down(id)?, id))).collect();
@@ -105,15 +105,16 @@ impl Groups<'_> {
         placed.into_iter().take(min).map(|(_, id)| id.clone()).collect()
     }
 
-    fn add_start_order(&self, before: &Before, wishes: &mut Wishes) {
+    fn add_start_order(&self, before: &Before, targets: &mut Targets) {
         let Before { is_strict, and_back, choice, .. } = *before;
         let firsts = self.all(&self.model.units[before.first], before.first_promoted);
         let from = self.first_waiting(before.then_member);
-        let quorum = self.required_instances(before, &firsts, wishes);
+        let quorum = self.required_instances(before, &firsts, targets);
         for then in self.all(&self.model.units[before.then], before.then_promoted) {
-            let Some(node) = wishes.get(&then).map(|wish| wish.node.clone()) else { continue };
+            let Some(node) = targets.get(&then).map(|target| target.node.clone()) else { continue };
             // If there is an instance on its own node, that is the one it needs.
-            let beside = |group: &&GroupId| node.is_some() && wishes.get(*group).is_some_and(|wish| wish.node == node);
+            let beside =
+                |group: &&GroupId| node.is_some() && targets.get(*group).is_some_and(|target| target.node == node);
             let local = firsts.iter().find(beside);
             let awaited = local.map_or(&firsts[..], core::slice::from_ref);
             // A dependent that was there before that instance is served by the others, and is not stopped while it starts.
@@ -124,7 +125,7 @@ impl Groups<'_> {
             // A member that has just been disabled also waits for its dependents.
             let needs = before.first_member.map_or(ALL, |member| member + 1);
             for id in if quorum.is_empty() { awaited } else { &firsts }.iter().filter(|_| and_back) {
-                if let Some(first) = wishes.get_mut(id) {
+                if let Some(first) = targets.get_mut(id) {
                     first.before.push(Dependent {
                         group: then.clone(),
                         from,
@@ -134,29 +135,30 @@ impl Groups<'_> {
                     });
                 }
             }
-            let Some(wish) = wishes.get_mut(&then) else { continue };
-            wish.after.extend(quorum.iter().map(|instance| After {
+            let Some(target) = targets.get_mut(&then) else { continue };
+            target.after.extend(quorum.iter().map(|instance| After {
                 any: vec![(instance.clone(), self.needed_members(instance, before.first_member))],
                 from,
                 is_strict,
                 propagates: false,
                 choice: None,
             }));
-            match wish.after.iter_mut().find(|after| choice.is_some() && (after.choice, after.from) == (choice, from)) {
+            match target.after.iter_mut().find(|after| choice.is_some() && (after.choice, after.from) == (choice, from))
+            {
                 Some(after) => after.any.extend(any),
-                None => wish.after.push(After { any, from, is_strict, propagates: is_strict && and_back, choice }),
+                None => target.after.push(After { any, from, is_strict, propagates: is_strict && and_back, choice }),
             }
         }
     }
 
     /// Adds an order between two stops. For example, the address of a primary database is added after the promotion, but must
     /// stay until after the demotion, because the replicas use it.
-    fn add_stop_order(&self, end: &Before, wishes: &mut Wishes) {
+    fn add_stop_order(&self, end: &Before, targets: &mut Targets) {
         let firsts = self.all(&self.model.units[end.first], end.first_promoted);
         let from = self.first_waiting(end.first_member.unwrap_or(0));
         for then in self.all(&self.model.units[end.then], end.then_promoted) {
-            let waits_for_then = |wish: &Wish| wish.before.iter().any(|other| other.group == then);
-            let firsts = firsts.iter().filter(|first| !wishes.get(*first).is_some_and(waits_for_then));
+            let waits_for_then = |target: &Target| target.before.iter().any(|other| other.group == then);
+            let firsts = firsts.iter().filter(|first| !targets.get(*first).is_some_and(waits_for_then));
             let needs = self.needed_members(&then, None);
             let dependent = |first: &GroupId| Dependent {
                 group: first.clone(),
@@ -166,24 +168,24 @@ impl Groups<'_> {
                 has_alternative: false,
             };
             let firsts: Vec<Dependent> = firsts.map(dependent).collect();
-            if let Some(wish) = wishes.get_mut(&then) {
-                wish.before.extend(firsts);
+            if let Some(target) = targets.get_mut(&then) {
+                target.before.extend(firsts);
             }
         }
     }
 }
 
 /// Fills in the reverse edges of each order.
-fn link_neighbours(wishes: &mut Wishes) {
+fn link_neighbours(targets: &mut Targets) {
     let mut ties: Vec<(GroupId, GroupId, bool)> = Vec::new();
-    for (id, wish) in wishes.iter() {
-        let first = wish.after.iter().flat_map(|after| &after.any);
+    for (id, target) in targets.iter() {
+        let first = target.after.iter().flat_map(|after| &after.any);
         ties.extend(first.map(|(first, _)| (first.clone(), id.clone(), true)));
-        ties.extend(wish.before.iter().map(|later| (later.group.clone(), id.clone(), false)));
+        ties.extend(target.before.iter().map(|later| (later.group.clone(), id.clone(), false)));
     }
     for (id, other, is_behind) in ties {
-        if let Some(wish) = wishes.get_mut(&id) {
-            if is_behind { wish.behind.push(other) } else { wish.ahead.push(other) }
+        if let Some(target) = targets.get_mut(&id) {
+            if is_behind { target.behind.push(other) } else { target.ahead.push(other) }
         }
     }
 }
