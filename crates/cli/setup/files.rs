@@ -47,9 +47,24 @@ pub(super) fn files(machines: &[Machine], address: &str, services: &[String]) ->
         let _ = write!(ha_cf, "\n# The router: the service goes to the node that reaches it.\nping {gateway}\n");
     }
     ha_cf.push_str("\n# The service stays where it is when its preferred node is back.\nauto_failback off\n");
+    let stateless: Vec<&str> = services.iter().map(String::as_str).filter(|name| is_web_service(name)).collect();
+    if machines.len() > 2 && !stateless.is_empty() {
+        let line = format!("stateless {}", stateless.join(" "));
+        let _ = write!(ha_cf, "\n# Lets a service that writes no shared data fail over without fencing.\n#{line}\n");
+        notes.push(format!(
+            "without fencing, services do not fail over from a lost node: if they write no shared data, uncomment `{line}` in ha.cf"
+        ));
+    }
     notes.extend(unknown_names(machines));
     let haresources = format!("{} {}{}\n", names[0], placed(&networks, address)?, services_of(services));
     Ok(Files { ha_cf, haresources, notes })
+}
+
+/// Returns true for a web server or proxy, which is usually stateless. Only the operator can know, so it is merely suggested.
+fn is_web_service(service: &str) -> bool {
+    let name = service.strip_prefix("systemd:").unwrap_or(service);
+    let name = name.strip_suffix(".service").unwrap_or(name);
+    ["apache2", "caddy", "envoy", "haproxy", "httpd", "lighttpd", "nginx", "traefik", "varnish"].contains(&name)
 }
 
 fn services_of(services: &[String]) -> String {
@@ -120,6 +135,15 @@ fn unknown_names(machines: &[Machine]) -> Vec<String> {
 mod tests {
     use super::super::survey::told;
     use super::*;
+
+    #[test]
+    fn three_machines_are_offered_a_stateless_web_server_but_no_stateless_database() {
+        let machines = [1, 2, 3].map(|n| told(&format!("web{n}"), &format!("address eth0 10.0.0.{n}/24\n")));
+        let services = ["postgresql".into(), "systemd:nginx".into()];
+        let ha_cf = |machines| files(machines, "10.0.0.50", &services).expect("files").ha_cf;
+        assert!(ha_cf(&machines).ends_with("\n#stateless systemd:nginx\n"));
+        assert!(!ha_cf(&machines[..2]).contains("stateless"));
+    }
 
     #[test]
     fn two_machines_become_files_that_name_every_shared_network() {
