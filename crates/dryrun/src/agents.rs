@@ -65,6 +65,8 @@ impl Agents {
     pub(crate) fn fail(&mut self, spec: &ResourceSpec, code: i32) {
         match code {
             NOT_RUNNING => self.crash(spec),
+            // The runner of real agents counts "degraded" as running.
+            0 | 190 | 191 => {}
             _ => drop(self.faults.insert(Service::of(spec), code)),
         }
     }
