@@ -80,7 +80,9 @@ impl Planner<'_> {
                 obstacle.as_ref().filter(|_| is_permitted_part && !group.is_copy() && !target.has_alternative());
             let fault = fault.map(stranded);
             let blocked = fault.or(extent.reason).or(refused).or(uncovered);
-            return (self.reason_of(group), blocked.or_else(|| self.unmet_request(group, current)));
+            // A request that constraints outweigh is not waiting for anything.
+            let unmet = || self.unmet_request(group, current).filter(|_| target.scores.is_empty());
+            return (self.reason_of(group), blocked.or_else(unmet));
         }
         let cause = obstacle.as_ref().and_then(|obstacle| obstacle.leave).unwrap_or(Cause::Wished);
         let (cause, reason) = match (&target.node, lacks, &obstacle) {
