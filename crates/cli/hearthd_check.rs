@@ -55,7 +55,7 @@ impl Environment for CompleteNode<'_> {
     }
 }
 
-/// What hearthd makes of a resources.crm.
+/// The result of checking a resources.crm as hearthd does.
 pub(crate) struct Verdict {
     /// The errors that `hearth check` finds, and its warnings about what hearthd does differently from Pacemaker. An error in
     /// the list of nodes has no span.

@@ -112,7 +112,7 @@ pub enum ReportKind {
     /// An instance was found that Hearth did not start, and that is not assigned to this node. Changes no flag. From
     /// [`crate::OVERRIDES_FROM`] on.
     Unexpected {
-        /// What follows if another node runs the resource too.
+        /// The response if another node runs the resource too.
         response: MultipleActive,
     },
 }

@@ -3,7 +3,7 @@
 use crate::score::Score;
 use core::cmp::Reverse;
 
-/// What counts for a node, most important first. The node with the least rank is chosen.
+/// The criteria for choosing a node, most important first. The node with the least rank is chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Rank {
     score: Reverse<Score>,

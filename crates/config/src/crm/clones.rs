@@ -12,7 +12,7 @@ use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId, ResourceSpec, copy_
 /// More instances than the cluster state can hold, so that the size check refuses a larger clone.
 const MAX_NUMBERED: usize = 4096;
 
-/// A copy for each node that may run one, and the right to be promoted, of which there is one, or as many as may be.
+/// Adds a group for the instance on each node, and one for each of the `promoted-max` promoted roles.
 pub(super) fn copies(
     unit: &Unit,
     meta: &Meta,
@@ -84,7 +84,7 @@ pub(super) fn numbered(
     }
 }
 
-/// What agents are told of the clone around them.
+/// Returns the meta attributes of a clone as arguments for its agents.
 fn told(meta: &Meta, nodes: usize) -> Vec<String> {
     let flag = |value: Option<bool>| value.unwrap_or(false).to_string();
     let number = |value: Option<u32>, usual: usize| value.map_or(usual.to_string(), |value| value.to_string());
