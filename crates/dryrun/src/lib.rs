@@ -1,6 +1,8 @@
 //! Predicts what the daemons will do, by running their own code against scripted agents.
 //!
-//! [`dry_run`] connects [`Record::apply`], the planner and one executor per node. It has no rules of its own about what starts or
+//! [`Simulation`] does this for a new cluster, and [`dry_run`] from any state.
+//!
+//! A dry run connects [`Record::apply`], the planner and one executor per node. It has no rules of its own about what starts or
 //! stops. It assumes that every operation succeeds and takes the same time, and that a running resource was
 //! started with the definition in the cluster state. It leaves out clone notifications, and fencing always succeeds at once.
 #![no_std]

@@ -36,7 +36,7 @@ pub(crate) struct Planner<'a> {
     /// The record with all actions so far applied: what one group takes is taken for the next.
     record: Record,
     plan: Plan,
-    /// Where resources.crm wishes the groups that it names.
+    /// The targets of the groups of resources.crm.
     targets: Arc<Targets>,
     /// Every node of the record, in its order.
     nodes: Vec<Node>,
@@ -56,7 +56,7 @@ impl<'a> Planner<'a> {
         Planner { view, record: record.clone(), plan: Plan::default(), targets: Arc::default(), nodes: Vec::new() }
     }
 
-    /// Everything that is the same for all groups. `kept`: what is wished by this record, if that is known.
+    /// Computes the facts that all groups share. `kept` holds the targets for this cluster state, if they are known.
     fn prepare(&mut self, kept: Option<&Arc<Targets>>) {
         self.confirm_clean();
         let kept = kept.filter(|_| self.plan.actions.is_empty()).cloned();

@@ -39,8 +39,7 @@ pub(super) fn first_reason(first: &Candidate, candidates: &[Candidate]) -> Strin
 }
 
 impl Planner<'_> {
-    /// What speaks against a node that does not have the group. `reach`: how many ping targets the best one reaches; `rank`:
-    /// that of the node that has it.
+    /// Returns why a node does not have the group. `reach` is the highest ping count, and `rank` is the rank of the owner.
     pub(super) fn against(
         &self,
         group: &GroupSpec,
@@ -77,7 +76,7 @@ impl Planner<'_> {
         }
     }
 
-    /// What speaks for a node.
+    /// Returns why the scores favour a node.
     pub(super) fn merit(&self, target: &Target, node: &NodeName) -> String {
         let at = self.record.node_order.iter().position(|name| name == node);
         match at.and_then(|at| target.scores.get(at)).filter(|score| score.value() > 0) {
@@ -113,7 +112,7 @@ pub(super) fn is_allowed(target: Option<&Target>, node: Option<usize>) -> bool {
     target.at.is_some_and(|best| is_scored(best) && (Some(best) == node || node.is_some_and(is_scored)))
 }
 
-/// What speaks against a node that could run it.
+/// Returns why the scores favour another node than this eligible one.
 fn outscored(target: &Target, node: Option<usize>) -> String {
     let score = |at: usize| target.scores.get(at).copied();
     let best = target.node.as_ref().zip(target.at).and_then(|(name, at)| Some((name, at, score(at)?)));
