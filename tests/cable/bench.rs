@@ -239,6 +239,7 @@ impl Bench {
             felt,
             stalled: self.time_lost(from, to),
             worst_stall: self.stalls.worst(from, to),
+            was_frozen: self.stall_outlasts_lease(from, to),
             owners,
         }
     }
@@ -246,9 +247,12 @@ impl Bench {
     /// Returns the nanoseconds by which stalls of this machine may have delayed the cluster. A stall that outlasts a lease costs
     /// more than its own length: afterwards every node listens for another deadtime before it acts (R-MEM-5).
     fn time_lost(&self, from: u64, to: u64) -> u64 {
+        self.stalls.total(from, to) + if self.stall_outlasts_lease(from, to) { DEADTIME } else { 0 }
+    }
+
+    fn stall_outlasts_lease(&self, from: u64, to: u64) -> bool {
         // A daemon measures the pause from its last wake-up, which can be a keepalive before the stall.
-        let outlasts_lease = self.stalls.worst(from.saturating_sub(DEADTIME), to) + KEEPALIVE > LEASE;
-        self.stalls.total(from, to) + if outlasts_lease { DEADTIME } else { 0 }
+        self.stalls.worst(from.saturating_sub(DEADTIME), to) + KEEPALIVE > LEASE
     }
 
     /// Judges a sample against bounds for the client's gap and for two owners; true if it says nothing. A broken bound
@@ -287,6 +291,16 @@ pub struct Sample {
     pub owners: Owners,
     pub stalled: u64,
     pub worst_stall: u64,
+    /// A processor of this machine stood still for longer than a lease.
+    pub was_frozen: bool,
+}
+
+impl Sample {
+    /// Returns true if the address has left `owner` without a cause. A daemon on a processor that stands still for longer than its
+    /// lease is a frozen node, and the other node is right to take over.
+    pub fn has_left(&self, owner: &str) -> bool {
+        self.owners.order() != [owner] && !self.was_frozen
+    }
 }
 
 /// Measures one row of the table: runs `once` (which makes, or goes on with, a bench) until its time could be judged. On a

@@ -37,7 +37,7 @@ fn stepped() {
         }
         let to = bench.watch(DEADTIME);
         let sample = bench.sample(from, to);
-        if sample.owners.order() != ["a"] {
+        if sample.has_left("a") {
             bench.fail(&format!("a does not keep the address: {:?}", sample.owners));
         }
         (bench, sample)

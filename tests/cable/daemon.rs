@@ -23,7 +23,7 @@ fn killed_and_restarted() {
         }
         let to = bench.watch(3 * DEADTIME);
         let sample = bench.sample(from, to);
-        if sample.owners.order() != ["a"] {
+        if sample.has_left("a") {
             bench.fail(&format!("a does not keep the address: {:?}", sample.owners));
         }
         (bench, sample)

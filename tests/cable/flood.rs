@@ -26,7 +26,7 @@ fn forged_truncated_replayed() {
         bench.wait("a", "refused packets are counted", |status| {
             status.notes.iter().any(|note| note.contains("refused"))
         });
-        if sample.owners.order() != ["a"] {
+        if sample.has_left("a") {
             bench.fail(&format!("a does not keep the address: {:?}", sample.owners));
         }
         (bench, sample)

@@ -57,7 +57,7 @@ fn a_third_machine_is_added_without_a_gap() {
         ["a", "b", "c"].into_iter().for_each(|name| votes(&bench, name, 3));
         let to = bench.watch(DEADTIME);
         let sample = bench.sample(from, to);
-        if sample.owners.order() != ["a"] {
+        if sample.has_left("a") {
             bench.fail(&format!("a does not keep the address: {:?}", sample.owners));
         }
         (bench, sample)
@@ -106,7 +106,7 @@ fn a_fourth_machine_comes_and_goes_without_a_gap() {
         ["a", "b", "c"].into_iter().for_each(|name| votes(&bench, name, 3));
         let to = bench.watch(DEADTIME);
         let sample = bench.sample(from, to);
-        if sample.owners.order() != ["a"] {
+        if sample.has_left("a") {
             bench.fail(&format!("a does not keep the address: {:?}", sample.owners));
         }
         (bench, sample)

@@ -65,7 +65,7 @@ fn all_daemons_of_five_restarted() {
         }
         let to = bench.watch(ms(500));
         let sample = bench.sample(from, to);
-        if sample.owners.order() != ["a"] {
+        if sample.has_left("a") {
             bench.fail(&format!("a does not keep the address: {:?}", sample.owners));
         }
         (bench, sample)

@@ -101,7 +101,7 @@ fn a_killed_daemon_is_back_over_a_line_alone() {
         bench.settled("a");
         whole(&bench);
         let sample = bench.sample(from, to);
-        if sample.owners.order() != ["a"] {
+        if sample.has_left("a") {
             bench.fail(&format!("a does not keep the address: {:?}", sample.owners));
         }
         (bench, sample)

@@ -9,7 +9,7 @@ fn invisible(fault: &str, mut happens: impl FnMut(&mut Bench) -> u64) {
         let from = happens(&mut bench);
         let to = bench.watch(4 * DEADTIME);
         let sample = bench.sample(from, to);
-        if sample.owners.order() != ["a"] {
+        if sample.has_left("a") {
             bench.fail(&format!("a does not keep the address: {:?}", sample.owners));
         }
         (bench, sample)

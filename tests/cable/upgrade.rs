@@ -43,7 +43,7 @@ fn one_after_the_other() {
         bench.settled("a");
         let to = bench.watch(2 * DEADTIME);
         let sample = bench.sample(from, to);
-        if sample.owners.order() != ["a"] {
+        if sample.has_left("a") {
             bench.fail(&format!("a does not keep the address: {:?}", sample.owners));
         }
         (bench, sample)
@@ -74,7 +74,7 @@ fn taken_back() {
         });
         let to = bench.watch(4 * DEADTIME);
         let sample = bench.sample(from, to);
-        if sample.owners.order() != ["a"] {
+        if sample.has_left("a") {
             bench.fail(&format!("a does not keep the address: {:?}", sample.owners));
         }
         for (name, words) in [("a", "b is refused"), ("b", "This node is not a member")] {
