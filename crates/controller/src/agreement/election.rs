@@ -44,7 +44,9 @@ impl Agreement {
         let deposed = |name: &NodeName| by_unstopped && cluster.ledger.dc().as_ref() == Some(name);
         let turn =
             |name: &NodeName| (cluster.ignores_a_member(now, name), is_witness(name) || deposed(name), name.clone());
-        let first = here.iter().all(|voter| turn(&cluster.local) <= turn(&voter.name));
+        // Two voters that are leaving would each depose the other at once, again and again.
+        let is_leaving = gone && cluster.shutdown.is_some();
+        let first = !is_leaving && here.iter().all(|voter| turn(&cluster.local) <= turn(&voter.name));
         let wait = match (first && !stuck, gone) {
             // The others have just said so too: nothing is waited for.
             (true, true) => Duration::ZERO,
