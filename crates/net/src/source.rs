@@ -10,7 +10,7 @@ use nix::sys::socket::{ControlMessage, MsgFlags, SockaddrStorage, sendmsg};
 use socket2::{Domain, SockAddr, Socket, Type};
 use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::time::{Duration, Instant};
 
@@ -63,7 +63,7 @@ impl SourceSelector {
         if let Some(known) = self.selections.get(&destination)
             && known.selected_at.elapsed() < REUSE
             && known.is_final
-            && contains(&known.source, destination)
+            && (contains(&known.source, destination) || destination == Ipv4Addr::BROADCAST)
         {
             return Ok(Some(known.source.ip));
         }

@@ -247,6 +247,7 @@ impl Network {
     }
 
     fn report_foreign(&mut self, snapshot: &Snapshot) {
+        let snapshot = &self.agent.without_own(snapshot);
         let find = |(resource, spec): (&ResourceId, &AddressSpec)| {
             let (address, link) = self.agent.find_foreign(spec, snapshot)?;
             let found = ForeignAddress { ip: address.ip, prefix: address.prefix, interface: link.name.clone() };

@@ -8,7 +8,8 @@ use hearth_types::NodeName;
 use omnipaxos::messages::Message;
 use omnipaxos::messages::sequence_paxos::{PaxosMessage, PaxosMsg};
 
-/// Lines behind the state file after which the file is written anew.
+/// The state file is rewritten when the journal has this many lines, or one for each group if that is more. A rewrite takes as
+/// long as the state is large, so a fixed number would make a move of many groups quadratic.
 const LINES_MAX: usize = 256;
 
 impl Ledger {
@@ -32,7 +33,8 @@ impl Ledger {
             self.durable.mark += binding + u64::from(self.rewrite);
             let mark = self.durable.mark;
             self.lines_behind += lines.len();
-            if self.rewrite || self.lines_behind > LINES_MAX {
+            let groups = self.record().map_or(0, |record| record.model.groups.len());
+            if self.rewrite || self.lines_behind > LINES_MAX.max(groups) {
                 self.rewrite = false;
                 self.lines_behind = 0;
                 let durable = self.durable.clone();

@@ -49,6 +49,12 @@ impl AddressAgent {
         is_a_daemons(address) && (address.made_by.is_some() || self.added().contains(&address.ip))
     }
 
+    /// Returns a snapshot without the addresses that hearthd added. Searching it for hundreds of addresses takes little time.
+    pub fn without_own(&self, snapshot: &Snapshot) -> Snapshot {
+        let addresses = snapshot.addresses.iter().filter(|address| !self.is_ours(address)).cloned().collect();
+        Snapshot { links: snapshot.links.clone(), addresses }
+    }
+
     /// Returns where this node has the address of `spec` although hearthd did not add it.
     ///
     /// A permanent address on loopback does not count unless `spec` names that interface: an LVS real server has its virtual
