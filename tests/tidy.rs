@@ -44,7 +44,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("config", &["types", "placement", "graph"]),
     ("director", &["types", "config"]),
     ("control", &["types"]),
-    ("cib", &["types"]),
+    ("cib", &["types", "graph"]),
     ("fencer", &["types"]),
     ("slots", &["types"]),
     ("membership", &["types", "wire"]),

@@ -108,24 +108,58 @@ fn an_unmanaged_resource_is_reported_and_not_recovered() {
     expect(&bench, &["start database"]);
 }
 
+/// Returns a function that waits until these further actions have run on either node, each after the end of the one before.
+fn timeline(bench: &Bench) -> impl FnMut(&[&str]) {
+    let mut expected = Vec::new();
+    move |actions| {
+        expected.extend(actions.iter().flat_map(|it| [format!("+{it}"), format!("-{it}")]));
+        await_that(bench, &actions.join(", "), || {
+            let logs =
+                ["a", "b"].map(|node| std::fs::read_to_string(path_on(bench, node, "times")).unwrap_or_default());
+            let mut lines: Vec<(&str, &str)> =
+                logs.iter().flat_map(|log| log.lines()).filter_map(|it| it.split_once(' ')).collect();
+            lines.sort_unstable();
+            lines.iter().map(|(_, action)| action).eq(&expected)
+        });
+    }
+}
+
+/// Harm: a new version starts while the old one still holds its licence, or the old one stops before the new one serves.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn orders_that_force_no_action_hold_across_nodes() {
+    let text = |disabled: &str, port: u8, order: &str| {
+        let primitive = |(name, node): (&str, &str)| {
+            let role = if name == disabled { "Stopped" } else { "Started" };
+            format!(
+                "primitive {name} ocf:lab:logged params port={port} meta target-role={role}\nlocation on-{node} {name} inf: {node}\n"
+            )
+        };
+        format!("{}order o {order}\n", [("old", "a"), ("new", "b")].map(primitive).concat())
+    };
+    let (stop_first, start_first) = ("Mandatory: old:stop new:start", "Mandatory: new:start old:stop");
+    let bench = Bench::cold(Files { crm: Some(text("new", 1, stop_first)), ..Files::default() }, UDP);
+    let mut expect = timeline(&bench);
+    start_with(&bench, "logged", AGENT);
+    expect(&["start old"]);
+    bench.wait("a", "the newest protocol is in use", |status| status.wire >= Some(6));
+    load(&bench, &text("old", 1, stop_first));
+    expect(&["stop old", "start new"]);
+    load(&bench, &text("new", 1, start_first));
+    expect(&["start old", "stop new"]);
+    load(&bench, &text("", 1, "Optional: old new"));
+    expect(&["start new"]);
+    load(&bench, &text("", 2, "Optional: old new"));
+    expect(&["stop new", "stop old", "start old", "start new"]);
+}
+
 /// Harm: a volume is restarted under the database that uses it from another node.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn restarts_and_commands_keep_the_order_across_nodes() {
     let text = CRM.replace("colocation together inf: database volume", "location away database inf: b");
     let bench = Bench::cold(Files { crm: Some(text.clone()), ..Files::default() }, UDP);
-    let mut expected = Vec::new();
-    let mut expect = |actions: &[&str]| {
-        expected.extend(actions.iter().flat_map(|it| [format!("+{it}"), format!("-{it}")]));
-        await_that(&bench, &actions.join(", "), || {
-            let logs =
-                ["a", "b"].map(|node| std::fs::read_to_string(path_on(&bench, node, "times")).unwrap_or_default());
-            let mut lines: Vec<(&str, &str)> =
-                logs.iter().flat_map(|log| log.lines()).filter_map(|it| it.split_once(' ')).collect();
-            lines.sort_unstable();
-            lines.iter().map(|(_, action)| action).eq(&expected)
-        });
-    };
+    let mut expect = timeline(&bench);
     start_with(&bench, "logged", AGENT);
     expect(&RESTART[2..]);
     bench.wait("a", "the newest protocol is in use", |status| status.wire >= Some(6));

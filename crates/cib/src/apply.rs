@@ -31,6 +31,7 @@ impl Record {
             Entry::Noop => Ok(()),
             Entry::Batch(_) => Err(Rejection::NestedBatch),
             Entry::Configure { model, digest, nodes } => self.configure(model, *digest, nodes),
+            Entry::Graph { digest, source } => self.set_graph(*digest, source),
             Entry::Admit { node, identity, incarnation } => self.admit(node, *identity, *incarnation),
             Entry::Probed { node, incarnation } => self.probed(node, *incarnation),
             Entry::Forced { node, permit, node_silent } => self.forced(node, *permit, *node_silent),

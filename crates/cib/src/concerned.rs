@@ -15,6 +15,7 @@ impl Record {
             || !self.model.is_copy(&old.model)
             || self.node_order != old.node_order
             || self.maintenance != old.maintenance
+            || self.graph != old.graph
             || self.overrides != old.overrides
             || self.wire_version != old.wire_version
             || !same_nodes
@@ -26,7 +27,8 @@ impl Record {
         groups.extend(self.limits.differing(&old.limits).into_iter().cloned());
         let states = self.states.differing(&old.states).into_iter().map(|(id, _)| id);
         let failures = self.failures.differing(&old.failures).into_iter().map(|(id, ..)| id);
-        groups.extend(states.chain(failures).filter_map(|id| self.group_of(id)));
+        let outlooks = self.outlooks.differing(&old.outlooks).into_iter().map(|(id, _)| id);
+        groups.extend(states.chain(failures).chain(outlooks).filter_map(|id| self.group_of(id)));
         // Where something may be active decides about all that own the same, too (R-TAKE-9).
         let flags = self.may_be_active.differing(&old.may_be_active).into_iter().map(|(id, _)| id);
         let moving = self.migrations.differing(&old.migrations);

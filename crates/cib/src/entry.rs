@@ -92,6 +92,8 @@ pub enum ReportKind {
     },
     /// It is about to be restarted in place, or is down for that. Clears no flag. From [`crate::OVERRIDES_FROM`] on.
     Stale,
+    /// What other nodes should expect of it. Changes no flag and no state. From [`crate::OVERRIDES_FROM`] on.
+    Outlook(Option<crate::Outlook>),
     /// It ran, and is found not to run, or not well. Counts; the flag stays.
     MonitorFailed {
         /// Exit code, if a process was involved.
@@ -149,7 +151,13 @@ impl ReportKind {
             | Self::ActionFailed { .. }
             | Self::Unexpected { .. }
             | Self::MonitorFailed { .. } => true,
-            Self::Started | Self::Running | Self::Stopped | Self::NotRunning | Self::Sent | Self::Stale => false,
+            Self::Started
+            | Self::Running
+            | Self::Stopped
+            | Self::NotRunning
+            | Self::Sent
+            | Self::Stale
+            | Self::Outlook(_) => false,
         }
     }
 }
@@ -179,6 +187,13 @@ pub enum Entry {
         digest: u64,
         /// All machines in ha.cf order.
         nodes: Vec<NodeName>,
+    },
+    /// The resource graph of the configuration that is in force. From [`crate::OVERRIDES_FROM`] on.
+    Graph {
+        /// The digest of that configuration. The entry is refused if another one is in force.
+        digest: u64,
+        /// The graph.
+        source: hearth_graph::Source,
     },
     /// A node takes part under its next admission (R-JOIN-3). Nothing is assigned to it before its probes are reported.
     Admit {

@@ -26,6 +26,7 @@ mod configure;
 mod digest;
 mod duplicates;
 mod entry;
+mod graph;
 mod limits;
 mod list;
 mod maintenance;
@@ -46,6 +47,7 @@ pub use attribute::{ATTRIBUTE_BYTES, ATTRIBUTES_FROM, AttributeChange, Attribute
 pub use change::Change;
 pub use duplicates::Duplicates;
 pub use entry::{ClearSubject, Entry, Report, ReportKind, RequestId, Speaks};
+pub use graph::Outlook;
 pub use maintenance::{MAINTENANCE_FROM, Maintenance, MaintenanceSubject, Resting};
 pub use migration::{MIGRATES_FROM, Migration, Stage};
 pub use model::Model;

@@ -6,7 +6,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Deref;
-use hearth_types::{GroupId, GroupSpec, ResourceId, ResourceModel, ResourceSpec};
+use hearth_graph::{Vertex, vertex_name};
+use hearth_types::{GroupId, GroupSpec, ResourceId, ResourceModel, ResourceSpec, copy_name, promoted_name};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A model as the record holds it. It is never changed, only replaced; copies share it.
@@ -42,6 +43,17 @@ impl Model {
     /// The place of a resource: that of its group, and in it.
     pub fn place(&self, id: &ResourceId) -> Option<(usize, usize)> {
         self.0.resources.get(id).copied()
+    }
+
+    /// Returns the instances of a vertex, each as its group and its position there.
+    pub fn instances<'a>(&'a self, vertex: &'a Vertex) -> impl Iterator<Item = (&'a GroupSpec, usize)> {
+        let name = vertex.resource.as_str();
+        let prefix = if vertex.promoted { promoted_name(name, 0) } else { copy_name(name, "") };
+        let following = self.0.resources.range(ResourceId::from(prefix.as_str())..);
+        let suffixed = following.take_while(move |(id, _)| id.as_str().starts_with(&prefix)).map(|(_, place)| *place);
+        let places = self.place(&name.into()).into_iter().chain(suffixed);
+        let is_instance = move |place: &(usize, usize)| vertex_name(self.at(*place).1) == (name, vertex.promoted);
+        places.filter(is_instance).map(|(group, position)| (&self.groups[group], position))
     }
 
     /// All resources that own something that this one owns, itself included if it is one of them, in their order.

@@ -452,6 +452,7 @@ impl Record {
     /// Clears one flag whatever its id, and lets go of an orphan that has none left (R-TAKE-9).
     pub(crate) fn clear_flag(&mut self, resource: &ResourceId, node: &NodeName) {
         self.may_be_active.remove(&(resource.clone(), node.clone()));
+        self.set_outlook(resource, node, None);
         self.go_on_cleaning(resource);
         if self.active_nodes(resource).next().is_none() {
             self.orphans.remove(resource);

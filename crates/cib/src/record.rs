@@ -17,6 +17,9 @@ pub const LEASE_VOTERS: usize = 3;
 /// Ancestors that are kept of an epoch: what a heartbeat carries.
 pub const LINEAGE: usize = 8;
 
+/// Groups times nodes up to which a plan or a status takes a few tenths of a millisecond.
+const SMALL: usize = 256;
+
 /// Who votes in an epoch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Voter {
@@ -245,6 +248,12 @@ pub struct Record {
     /// The overrides that operators have set.
     #[serde(default, skip_serializing_if = "crate::Overrides::is_empty")]
     pub overrides: crate::Overrides,
+    /// The constraints, orders and operations that belong to `model`. `None` before wire version 6, and for haresources alone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub graph: Option<hearth_graph::AgreedGraph>,
+    /// What to expect of instances that are ordered across nodes.
+    #[serde(default, skip_serializing_if = "Table::is_empty", with = "list")]
+    pub outlooks: Table<(ResourceId, NodeName), crate::Outlook>,
 }
 
 impl Record {
@@ -276,6 +285,8 @@ impl Record {
             written: None,
             limits: Table::new(),
             overrides: crate::Overrides::default(),
+            graph: None,
+            outlooks: Table::new(),
         }
     }
 
@@ -340,6 +351,11 @@ impl Record {
     /// Whether the node takes part.
     pub fn is_admitted(&self, node: &NodeName) -> bool {
         self.nodes.get(node).is_some_and(|node| node.member == MemberState::Admitted)
+    }
+
+    /// Whether plans and answers are slow enough to be made on another thread, and reports are worth batching.
+    pub fn is_large(&self) -> bool {
+        self.model.groups.len() * self.node_order.len() > SMALL
     }
 
     /// Whether leases bind in this epoch (protocol section 3).

@@ -53,6 +53,7 @@ impl Record {
             ReportKind::Sent => self.sent(resource, node),
             ReportKind::Stale if self.flag(resource, node).is_none() => {}
             ReportKind::Stale => self.set_state(resource, node, ResourceState::Stale),
+            ReportKind::Outlook(outlook) => self.set_outlook(resource, node, *outlook),
             ReportKind::MigrationFailed { code, message } => {
                 let sends = self.migrations.get(resource).is_some_and(|it| it.from == *node);
                 let action = if sends { OpAction::MigrateTo } else { OpAction::MigrateFrom };

@@ -82,20 +82,21 @@ pub(crate) fn line(name: &Word<'_>, values: &[Word<'_>], report: &mut Report) ->
 
 /// Returns the failure policy of resources.crm alone, in a cluster that can fence.
 pub fn failure_policy(rules: &Rules, groups: &[GroupSpec]) -> FailurePolicy {
-    FailurePolicy::new(Failing::default(), crm::settings(rules.model(), groups, &mut Report::new(FileKind::Crm)))
+    let settings = crm::settings(rules.model(), groups, &mut Report::new(FileKind::Crm));
+    FailurePolicy::default().with_configured(&settings.into())
 }
 
-/// Combines the lines of ha.cf with `named`, the settings from resources.crm.
+/// Combines the lines of ha.cf with `configured`, the settings from resources.crm.
 pub(crate) fn policy(
     lines: &[Line],
     groups: &[GroupSpec],
-    mut named: BTreeMap<ResourceId, Failing>,
+    mut configured: BTreeMap<ResourceId, Failing>,
     has_device: bool,
     text: &str,
     report: &mut Report,
 ) -> FailurePolicy {
     let resources = || groups.iter().flat_map(|group| &group.resources);
-    let (mut usual, mut seen) = (Failing::default(), BTreeMap::new());
+    let (mut usual, mut named, mut seen) = (Failing::default(), BTreeMap::new(), BTreeMap::new());
     for Line { says, of } in lines {
         let Some((name, span)) = of else {
             usual = says.over(usual);
@@ -121,14 +122,15 @@ pub(crate) fn policy(
         }
     }
     if !has_device {
-        let all = named.values_mut().chain([&mut usual]).flat_map(|it| [&mut it.on_fail, &mut it.on_start_fail]);
+        let all = named.values_mut().chain(configured.values_mut()).chain([&mut usual]);
+        let all = all.flat_map(|it| [&mut it.on_fail, &mut it.on_start_fail]);
         let fencing = all.filter(|response| **response == Some(OnFail::Fence));
         if fencing.map(|response| *response = Some(OnFail::Standby)).count() > 0 {
             let title = "`on_fail fence` without a fence device is read as `standby`";
             report.push(warning("no-device", None, title).help("configure one with `stonith_host`"));
         }
     }
-    FailurePolicy::new(usual, named)
+    FailurePolicy::new(usual, named).with_configured(&configured.into())
 }
 
 /// Whether people mean that resource: its name, what stands before its `::`, or the clone that it is a copy of.

@@ -90,7 +90,6 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
         // `model` lacks the fence devices, which count when resources are balanced.
         rules = Rules::new(hearth_placement::read(text).0, crm_digest(text));
     }
-    size::check(&groups, crm, &file.cluster.nodes, if rules.is_empty() { &mut resources } else { &mut devices });
     haresources::unchecked(&mut groups, &file.unchecked, sources.haresources.as_deref().unwrap_or(""), &mut main);
     stateless::declare(&mut groups, &file.stateless, &mut main);
     stateless::declare_by_meta(&mut groups, rules.model(), &mut devices);
@@ -98,6 +97,9 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     let text = sources.ha_cf.as_deref().unwrap_or("");
     let from_crm = failing::crm::settings(rules.model(), &groups, &mut devices);
     let failing = failing::policy(&file.failing, &groups, from_crm, has_device, text, &mut main);
+    let mut source = crm.map(|text| crm::graph_source(text, &rules, &failing, has_device)).unwrap_or_default();
+    let report = if rules.is_empty() { &mut resources } else { &mut devices };
+    size::check(&groups, crm, &mut source, &file.cluster.nodes, report);
     if sources.ha_cf.is_some() {
         pings::check(&mut file, &groups, environment, &mut main);
     }
@@ -110,7 +112,6 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     let failed = complaints.iter().any(|complaint| complaint.level == Level::Error);
     let resources = ResourceModel { groups, auto_failback: file.auto_failback, witnesses };
     let graph = Graph::compile(rules.model());
-    let config =
-        (!failed).then_some(Config { cluster: file.cluster, resources, rules, graph, failing, mounts, names, keys });
-    Parsed { config, complaints }
+    let config = Config { cluster: file.cluster, resources, rules, graph, source, failing, mounts, names, keys };
+    Parsed { config: (!failed).then_some(config), complaints }
 }

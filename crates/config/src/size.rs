@@ -1,7 +1,8 @@
 //! Refuses a configuration whose cluster state would not fit into one message of 1 MiB, which is how nodes exchange it.
 
-use crate::report::{Report, error, note};
+use crate::report::{Report, error, note, warning};
 use alloc::format;
+use hearth_graph::Source;
 use hearth_types::{GroupSpec, NodeName, ResourceSpec};
 use serde::Serialize;
 
@@ -45,7 +46,15 @@ fn needed_and_capacity(groups: &[GroupSpec], nodes: &[NodeName]) -> (usize, usiz
 }
 
 /// Reports an error if the groups, with `crm` as the text of resources.crm, do not fit. A single node sends nothing.
-pub(crate) fn check(groups: &[GroupSpec], crm: Option<&str>, nodes: &[NodeName], report: &mut Report) {
+///
+/// If only the `graph` does not fit, it is cleared. Such a configuration ran before the cluster state held a graph, and must go on.
+pub(crate) fn check(
+    groups: &[GroupSpec],
+    crm: Option<&str>,
+    graph: &mut Source,
+    nodes: &[NodeName],
+    report: &mut Report,
+) {
     if nodes.len() < 2 {
         return;
     }
@@ -57,6 +66,11 @@ pub(crate) fn check(groups: &[GroupSpec], crm: Option<&str>, nodes: &[NodeName],
     let (needed, capacity) = needed_and_capacity(groups, nodes);
     let total = needed + source.as_ref().map_or(0, encoded);
     if total <= capacity {
+        if !graph.is_empty() && total + encoded(graph) > capacity {
+            *graph = Source::default();
+            let title = "the cluster state has no room for the constraints, so each node applies those of its own file";
+            report.push(warning("local-constraints", None, title).help("keep resources.crm the same on all nodes"));
+        }
         return;
     }
     let resources = || groups.iter().flat_map(|group| &group.resources);

@@ -26,6 +26,9 @@ pub struct Config {
     /// The order edges, management modes and operations of resources.crm.
     #[serde(default, skip_serializing_if = "hearth_graph::Graph::is_empty")]
     pub graph: hearth_graph::Graph,
+    /// The form in which the cluster state stores `rules`, `graph` and the failure settings of resources.crm.
+    #[serde(default, skip_serializing_if = "hearth_graph::Source::is_empty")]
+    pub source: hearth_graph::Source,
     /// What follows when something fails while it runs.
     #[serde(default, skip_serializing_if = "FailurePolicy::is_empty")]
     pub failing: FailurePolicy,

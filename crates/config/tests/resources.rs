@@ -119,6 +119,8 @@ fn pieces_of_a_file_never_panic() {
 fn more_resources_than_the_record_holds_are_refused() {
     let file = |count: usize| (0..count).map(|at| format!("primitive r{at} apache\n")).collect::<String>();
     assert_eq!(config(&file(1500)).resources.groups.len(), 1500);
+    assert!(codes(&read(&file(1500), None), Level::Warning).contains(&"local-constraints"));
+    assert!(config(&file(1500)).source.is_empty() && !config(&file(1000)).source.is_empty());
     assert_eq!(codes(&read(&file(1700), None), Level::Error), ["too-many-resources"]);
 }
 

@@ -1,6 +1,8 @@
 //! What a node knows, in one place: its files, what it has heard of the others, and what is agreed. Every part may read it and
 //! ask it; nothing here decides. Who writes it: `peers` what was heard, `agreement` what is agreed, `admin` the files.
 
+mod graph;
+
 use crate::peers::adoption::Adoptions;
 use crate::peers::connectivity::Connectivity;
 use crate::peers::node_list::Unlisted;

@@ -4,14 +4,13 @@ use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 use alloc::{format, vec};
-use core::cmp::Ordering;
 use hearth_cib::Record;
 use hearth_graph::{Action, Edge, Strength, Vertex, vertex_name};
 use hearth_types::{NodeName, OpAction, ResourceId, copy_name};
 
 use crate::Executor;
 use crate::local::{Local, State};
-use crate::survey::{Effect, Intent, Survey};
+use crate::survey::{Effect, Intent, Progress, Survey};
 
 /// What an action is waiting for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +19,7 @@ pub(crate) enum Wait {
     Local(ResourceId),
     /// A mandatory predecessor that is not assigned to this node and not known to be running elsewhere.
     Absent(Vertex),
-    /// Other nodes, during a restart.
+    /// Other nodes.
     Remote { reason: String, is_lasting: bool },
 }
 
@@ -47,28 +46,40 @@ impl Executor {
             Action::Start => self.start_blocker(it, survey),
             Action::Stop => self.stop_blocker(it, survey),
         };
-        local.or_else(|| self.remote_blocker(it, survey))
+        local.or_else(|| self.remote_blocker(it, survey)).or_else(|| self.peer_blocker(it, action, survey))
     }
 
     fn start_blocker(&self, it: &Local, survey: &Survey) -> Option<Wait> {
-        let is_stopping = |other: &Local| self.is_going_down(other, survey) || other.doing(OpAction::Stop);
-        let mut group = self.beside(it).filter(|other| other.in_model);
-        let member = group.find(|other| match other.position.cmp(&it.position) {
-            Ordering::Less => !self.is_up(other, survey),
-            Ordering::Equal => false,
-            Ordering::Greater => is_stopping(other),
-        });
+        let Progress { first_down, last_stopping } = self.progress(it, survey);
+        let earlier = first_down.filter(|(position, _)| *position < it.position);
+        if let Some((_, id)) = earlier.or(last_stopping.filter(|(position, _)| *position > it.position)) {
+            return Some(Wait::Local(id));
+        }
         let copy = || self.copy_of_role(it).filter(|copy| !self.is_up(copy, survey));
         // Two rights to be promoted on one node would act on the same process.
         let role = || self.roles_of(it).find(|role| role.spec.id != it.spec.id && it.spec.is_right() && role.holds());
-        if let Some(other) = member.or_else(copy).or_else(role) {
+        if let Some(other) = copy().or_else(role) {
             return Some(Wait::on(other));
         }
         let edges = self.edges_before(it, Action::Start);
         let wait = edges.iter().find_map(|edge| self.start_edge_blocker(edge, edges, survey));
         // A dependent of its previous instance must be gone.
-        let is_stale = |other: &Local, mandatory: bool| mandatory && other.in_model && is_stopping(other);
+        let is_stale = |other: &Local, mandatory: bool| mandatory && other.in_model && self.is_stopping(other, survey);
         wait.or_else(|| self.find_follower(it, it.restarting, is_stale).map(Wait::on))
+    }
+
+    fn progress(&self, it: &Local, survey: &Survey) -> Progress {
+        survey.groups.get(&it.group).cloned().unwrap_or_else(|| self.measure_progress(it, survey))
+    }
+
+    /// Returns the progress of a resource's group.
+    pub(crate) fn measure_progress(&self, it: &Local, survey: &Survey) -> Progress {
+        let members = || self.beside(it).filter(|member| member.in_model);
+        let place = |member: &Local| (member.position, member.spec.id.clone());
+        Progress {
+            first_down: members().filter(|member| !self.is_up(member, survey)).map(place).min(),
+            last_stopping: members().filter(|member| self.is_stopping(member, survey)).map(place).max(),
+        }
     }
 
     fn start_edge_blocker(&self, edge: &Edge, all: &[Edge], survey: &Survey) -> Option<Wait> {
@@ -107,6 +118,12 @@ impl Executor {
     }
 
     fn stop_blocker(&self, it: &Local, survey: &Survey) -> Option<Wait> {
+        let is_awaited = |(position, id): &(usize, ResourceId)| {
+            *position > it.position && self.resources.get(id).is_some_and(|later| self.is_going_down(later, survey))
+        };
+        if let Some((_, id)) = self.progress(it, survey).last_stopping.filter(is_awaited) {
+            return Some(Wait::Local(id));
+        }
         let holds_up = |other: &Local, mandatory: bool| {
             if other.ends_with_instance
                 && other.op.is_none()
@@ -172,9 +189,8 @@ impl Executor {
         None
     }
 
-    /// Returns true if a mandatory predecessor of a resource is going down, so that the resource must stop first.
+    /// Returns true if a mandatory predecessor outside its group is going down, so that a resource must stop first.
     pub(crate) fn loses_predecessor(&self, it: &Local) -> bool {
-        let is_before = |other: &&Local| it.in_model && other.in_model && other.position < it.position;
         let takes_along = |edge: &Edge| {
             let instances = self.instances(&edge.other);
             let stays = |other: &&Local| {
@@ -186,8 +202,7 @@ impl Executor {
                 Effect::Leaves => !instances.iter().any(stays) && !self.is_served_remotely(edge, |_, _| true),
             })
         };
-        self.beside(it).filter(is_before).any(|other| other.effect == Effect::Interrupts)
-            || self.copy_of_role(it).is_some_and(|copy| copy.effect != Effect::None)
+        self.copy_of_role(it).is_some_and(|copy| copy.effect != Effect::None)
             || self.edges_before(it, Action::Start).iter().filter(|edge| edge.propagates).any(takes_along)
     }
 
@@ -197,12 +212,10 @@ impl Executor {
         ordered.flat_map(|vertex| self.instances(vertex)).chain(self.roles_of(it))
     }
 
-    fn edges_before(&self, it: &Local, action: Action) -> &[Edge] {
-        match self.graph.edges(&it.spec).filter(|_| !it.spec.is_copy_of_another(self.local.as_str())) {
-            Some(edges) if action == Action::Start => &edges.start,
-            Some(edges) => &edges.stop,
-            None => &[],
-        }
+    /// Returns the actions that an action on a resource waits for.
+    pub(crate) fn edges_before(&self, it: &Local, action: Action) -> &[Edge] {
+        let edges = self.graph.edges(&it.spec).filter(|_| !it.spec.is_copy_of_another(self.local.as_str()));
+        edges.map_or(&[], |edges| edges.before(action))
     }
 
     /// Returns the members of a resource's group, itself included, by name.
@@ -211,7 +224,7 @@ impl Executor {
     }
 
     /// Returns the resources that represent a vertex on this node.
-    fn instances(&self, vertex: &Vertex) -> Vec<&Local> {
+    pub(crate) fn instances(&self, vertex: &Vertex) -> Vec<&Local> {
         let ids = self.instance_ids(vertex, &self.local);
         let known = ids.iter().filter_map(|id| self.resources.get(id));
         known.filter(|it| vertex_name(&it.spec) == (&vertex.resource, vertex.promoted)).collect()
@@ -247,13 +260,17 @@ impl Executor {
         survey.intent.get(&it.spec.id).copied().unwrap_or_else(|| self.intent_of(it))
     }
 
-    fn is_going_down(&self, it: &Local, survey: &Survey) -> bool {
+    pub(crate) fn is_going_down(&self, it: &Local, survey: &Survey) -> bool {
         it.holds() && self.has_to_stop(it, self.intent(it, survey))
+    }
+
+    fn is_stopping(&self, it: &Local, survey: &Survey) -> bool {
+        self.is_going_down(it, survey) || it.doing(OpAction::Stop)
     }
 
     /// Returns true if a resource is running and will stay so. A pending reload may still end in a restart, and after
     /// maintenance nothing is known until the first monitor.
-    fn is_up(&self, it: &Local, survey: &Survey) -> bool {
+    pub(crate) fn is_up(&self, it: &Local, survey: &Survey) -> bool {
         let is_in_doubt = it.unwatched || (it.changed() && self.applies_changes());
         let is_in_doubt = is_in_doubt && self.intent(it, survey) == Intent::Run;
         it.state == State::Running && !it.doing(OpAction::Stop) && !is_in_doubt && !self.is_going_down(it, survey)

@@ -399,7 +399,7 @@ impl Executor {
     pub(crate) fn judge_rights(&mut self, out: &mut Vec<ExecutorOutput>) {
         let own = self.record.as_ref().and_then(|record| record.nodes.get(&self.local));
         // An adopting node that joins late counts as lost until its first admission.
-        let lost = own.is_some_and(|node| node.member == MemberState::Lost) && !self.context.is_first_start;
+        let lost = own.is_some_and(|node| node.member == MemberState::Lost) && !self.context.is_adopting;
         let kept = self.rights.keep && !lost;
         let before = core::mem::replace(&mut self.kept, kept);
         if kept && !before {

@@ -206,6 +206,7 @@ impl Executor {
         let mut ids: BTreeSet<&ResourceId> =
             record.may_be_active.differing(&old.may_be_active).iter().map(|it| &it.0).collect();
         ids.extend(record.states.differing(&old.states).iter().map(|it| &it.0));
+        ids.extend(record.outlooks.differing(&old.outlooks).iter().map(|it| &it.0));
         ids.extend(record.migrations.differing(&old.migrations));
         ids.extend(record.check_wire.differing(&old.check_wire));
         if !self.failing.is_empty() {

@@ -54,7 +54,7 @@ pub struct Context {
     pub awaits_files: bool,
     /// The node has started in maintenance mode without state, and is not a member yet. Services that it finds keep running.
     #[serde(default)]
-    pub is_first_start: bool,
+    pub is_adopting: bool,
 }
 
 /// What somebody else, or the kernel, did to an address.

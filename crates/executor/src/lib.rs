@@ -34,6 +34,7 @@ mod management;
 mod migration;
 mod monitors;
 mod outbox;
+mod peers;
 mod remote;
 mod roles;
 mod settle;

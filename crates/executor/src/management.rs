@@ -32,7 +32,7 @@ impl Executor {
     /// Returns true for a service that was found at a first start, before it can be assigned to this node.
     pub(crate) fn awaits_adoption(&self, it: &Local) -> bool {
         let was_found = it.state == State::Running && it.started_at.is_none() && it.can_rest();
-        self.context.is_first_start && was_found && !it.is_address() && !self.stop_everything
+        self.context.is_adopting && was_found && !it.is_address() && !self.stop_everything
     }
 
     /// Returns true under `hearth maintenance`. What runs here without an assignment was started by an operator.

@@ -56,8 +56,11 @@ impl Outbox {
     }
 
     /// Numbers what has none yet, if the record has admitted this run, and returns it for sending.
+    ///
+    /// In a large cluster, reports gather until the previous ones are confirmed. Much of the cost of a round grows with the size of
+    /// the cluster state, so a round for each report would make a move of many groups quadratic.
     pub(crate) fn release(&mut self, record: &Record, local: &NodeName, incarnation: Incarnation) -> &[OutgoingReport] {
-        if admitted(record, local, incarnation).is_none() {
+        if (self.sent > 0 && record.is_large()) || admitted(record, local, incarnation).is_none() {
             return &[];
         }
         let from = self.sent;
@@ -83,9 +86,12 @@ impl Outbox {
         self.reports.iter().any(|report| &report.resource == resource && says(&report.what))
     }
 
-    /// The newest that waits for a resource.
+    /// Returns the newest waiting report about the state of a resource.
     pub(crate) fn newest(&self, resource: &ResourceId) -> Option<&OutgoingReport> {
-        self.reports.iter().rev().find(|report| &report.resource == resource)
+        self.reports
+            .iter()
+            .rev()
+            .find(|report| &report.resource == resource && !matches!(report.what, ReportKind::Outlook(_)))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Order constraints between this node and others, while a resource is restarted in place.
+//! Stops the mandatory dependents on other nodes while a resource is restarted in place.
 //!
 //! The planner orders all other starts and stops across nodes. A restart is this node's own decision, so it runs as follows:
 //!
@@ -54,8 +54,8 @@ impl Executor {
     /// Returns true if a restart is to be reported. Besides dependents, it delays starts and promotions on other nodes.
     pub(crate) fn reports_restart(&self, it: &Local, survey: &Survey) -> bool {
         let Some(edges) = self.graph.edges(&it.spec) else { return false };
-        let delays_others =
-            || (edges.is_awaited_remotely && edges.remote_dependents.is_empty()) || self.roles_of(it).next().is_some();
+        let is_awaited = edges.is_awaited_remotely && (edges.remote_dependents.is_empty() || edges.is_observed);
+        let delays_others = || is_awaited || self.roles_of(it).next().is_some();
         self.restart_concerns_peers(it, survey) || (delays_others() && self.is_restarting(it, survey))
     }
 
@@ -113,7 +113,8 @@ impl Executor {
         })
     }
 
-    fn can_stop(&self, record: &Record, id: &ResourceId, node: &NodeName) -> bool {
+    /// Returns true if another node may act on its instance of a resource.
+    pub(crate) fn can_stop(&self, record: &Record, id: &ResourceId, node: &NodeName) -> bool {
         let is_managed = record.model.resource(id).is_none_or(|(group, _)| {
             let mut modes = group.resources.iter().map(|member| self.graph.management(member));
             record.maintenance_of(&group.id).is_none() && modes.all(|mode| mode == Management::Managed)

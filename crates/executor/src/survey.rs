@@ -42,6 +42,17 @@ pub(crate) struct Survey {
     pub to_stop: BTreeMap<ResourceId, bool>,
     /// Not everything was probed under this admission: nothing else is done before.
     pub probing: bool,
+    /// The progress of each group with more than one member.
+    pub groups: BTreeMap<GroupId, Progress>,
+}
+
+/// The members of a group for which others may have to wait, each with its position.
+#[derive(Clone, Default)]
+pub(crate) struct Progress {
+    /// The first one that is not up.
+    pub first_down: Option<(usize, ResourceId)>,
+    /// The last one that is stopping or has to stop, among those that are still configured.
+    pub last_stopping: Option<(usize, ResourceId)>,
 }
 
 impl Survey {
@@ -64,7 +75,7 @@ impl Executor {
     /// Returns true for an address that an adopting node has found. It stays outside the gate until it is assigned here.
     pub(crate) fn is_found_address(&self, it: &Local) -> bool {
         let is_found = it.is_address() && it.state == State::Running && it.can_rest();
-        self.context.is_first_start && is_found && !self.stop_everything && !self.wanted(&it.spec.id)
+        self.context.is_adopting && is_found && !self.stop_everything && !self.wanted(&it.spec.id)
     }
 
     pub(crate) fn intent_of(&self, it: &Local) -> Intent {
@@ -105,8 +116,11 @@ impl Executor {
         while !batch.is_empty() {
             intent.extend(batch.iter().filter_map(|id| Some((id.clone(), self.assess(id)?))));
             let mut affected = BTreeSet::new();
+            let place = |id: &ResourceId| self.resources.get(id).map(|it| (it.group.clone(), it.position));
+            batch.sort_by_cached_key(place);
+            let mut interrupted = None;
             for (id, intent) in batch.iter().filter_map(|id| intent.get_key_value(id)) {
-                self.propagate(id, *intent, &mut affected);
+                self.propagate(id, *intent, &mut interrupted, &mut affected);
             }
             batch = self.members_of(&affected);
         }
@@ -116,7 +130,11 @@ impl Executor {
         let to_stop = intent.iter().map(must_stop).collect();
         let probed = self.record.as_ref().and_then(|record| admitted(record, &self.local, self.incarnation));
         let probing = !probed.is_some_and(|node| node.probed) && self.has_unknown();
-        (intent.keys().cloned().collect(), Survey { intent, to_stop, probing })
+        let mut survey = Survey { intent, to_stop, probing, groups: BTreeMap::new() };
+        for it in survey.intent.keys().filter_map(|id| self.resources.get(id)).filter(|it| it.position == 1) {
+            survey.groups.insert(it.group.clone(), self.measure_progress(it, &survey));
+        }
+        (survey.intent.keys().cloned().collect(), survey)
     }
 
     /// Determines the intent for one resource and updates what follows from that alone.
@@ -138,9 +156,17 @@ impl Executor {
     }
 
     /// Updates whether a resource loses a predecessor, and its own effect. Adds the groups to survey because of a change.
-    fn propagate(&mut self, id: &ResourceId, intent: Intent, affected: &mut BTreeSet<GroupId>) {
+    ///
+    /// The members of a group come in their order. `interrupted` is the last group in which one of them interrupts the rest.
+    fn propagate(
+        &mut self,
+        id: &ResourceId,
+        intent: Intent,
+        interrupted: &mut Option<GroupId>,
+        affected: &mut BTreeSet<GroupId>,
+    ) {
         let Some(it) = self.resources.get(id) else { return };
-        let is_undermined = self.loses_predecessor(it);
+        let is_undermined = (it.in_model && interrupted.as_ref() == Some(&it.group)) || self.loses_predecessor(it);
         let is_stopped_by_hand = it.state == State::Stopped && self.management(it) == Management::Unmanaged;
         let effect = match intent {
             Intent::Run if it.restarting || is_undermined => Effect::Interrupts,
@@ -148,6 +174,9 @@ impl Executor {
             Intent::Stop if it.holds() && it.state != State::Dirty(Why::Sent) && !self.wanted(id) => Effect::Leaves,
             _ => Effect::None,
         };
+        if it.in_model && effect == Effect::Interrupts {
+            *interrupted = Some(it.group.clone());
+        }
         if (is_undermined, effect) == (it.is_undermined, it.effect) {
             return;
         }

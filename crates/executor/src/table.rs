@@ -278,6 +278,7 @@ impl Machine {
                 ReportKind::ActionFailed { action, .. } => alloc::format!("says {action} failed, and keeps it"),
                 ReportKind::Unexpected { .. } => "says unexpected".into(),
                 ReportKind::Sent => "says sent".into(),
+                ReportKind::Outlook(_) => "says what to expect".into(),
                 ReportKind::Stale => "says stale".into(),
                 ReportKind::MigrationFailed { .. } => "says not sent".into(),
             },

@@ -22,6 +22,7 @@ impl Executor {
         self.repeat_failures();
         ids.iter().for_each(|id| self.report_sighting(now, id));
         self.report_states(ids, survey);
+        self.report_outlooks(ids, survey);
         self.tell_failures(ids, out);
         let Some(record) = &self.record else { return };
         let released = self.outbox.release(record, &self.local, self.incarnation);

@@ -1,8 +1,8 @@
-//! A restart on this node, with a mandatory dependent on the peer.
+//! A restart on this node that is ordered with a resource on the peer.
 
 mod world;
 
-use hearth_cib::{Entry, Report, ReportKind, ResourceState};
+use hearth_cib::{Entry, Outlook, Report, ReportKind, ResourceState};
 use hearth_executor::ExecutorInput;
 use hearth_types::*;
 use std::collections::BTreeMap;
@@ -90,4 +90,53 @@ fn the_states_of_a_peer_that_has_rebooted_do_not_count() {
     assert_eq!(world.actions(A_WHILE), ["stop app"]);
     world.handle(peers(22));
     assert_eq!(world.actions(A_WHILE), ["start app"]);
+}
+
+/// Stores a graph in the cluster state, as a change of the configuration does, and gives `id` another agent.
+fn change(world: &mut World, constraint: &str, id: &str) {
+    let mut changed = model(&["disk", "app"]);
+    changed.groups.iter_mut().filter(|it| it.id.as_str() == id).for_each(|it| it.resources[0].agent = "another".into());
+    let text = format!("primitive disk Dummy\nprimitive app Dummy\n{constraint}").into();
+    let source = hearth_graph::Source { text, ..Default::default() };
+    world.graph(constraint);
+    let (digest, nodes) = (world.record.digest, world.record.node_order.clone());
+    world.decide(Entry::Batch(vec![
+        Entry::Configure { model: changed, digest, nodes },
+        Entry::Graph { digest, source },
+    ]));
+}
+
+/// Harm: one change restarts two resources, and the faster node ignores their optional order.
+#[test]
+fn a_restart_waits_until_the_peer_knows_whether_it_restarts_too() {
+    let mut world = split("disk", "app", NEWEST_WIRE_VERSION);
+    change(&mut world, "order o Optional: disk app", "disk");
+    assert_eq!(world.actions(A_WHILE), [""; 0]);
+    assert_eq!(world.waits("disk"), Some(format!("it is waiting for app to stop on {PEER}")));
+    peer_reports(&mut world, "app", ReportKind::Outlook(None));
+    assert_eq!(world.actions(A_WHILE), RESTART);
+    assert_eq!(world.record.outlook(&"disk".into(), &ME.into()), None);
+}
+
+#[test]
+fn a_restart_keeps_an_optional_order_after_a_restart_on_the_peer() {
+    for report in [ReportKind::Started, ReportKind::Outlook(Some(Outlook::Stalled))] {
+        let mut world = split("app", "disk", NEWEST_WIRE_VERSION);
+        world.graph("order o Optional: disk app");
+        peer_reports(&mut world, "disk", ReportKind::Stale);
+        world.fail_monitor("app");
+        assert_eq!(world.actions(A_WHILE), ["stop app"]);
+        peer_reports(&mut world, "disk", report);
+        assert_eq!(world.actions(A_WHILE), ["start app"]);
+    }
+}
+
+/// Harm: two nodes wait for each other, and neither applies the change.
+#[test]
+fn a_restart_waits_for_a_start_on_the_peer_unless_that_start_waits_for_it() {
+    for (symmetrical, expected) in [(false, &[][..]), (true, &RESTART[..])] {
+        let mut world = split("disk", "app", NEWEST_WIRE_VERSION);
+        change(&mut world, &format!("order o Mandatory: app:start disk:stop symmetrical={symmetrical}"), "disk");
+        assert_eq!(world.actions(A_WHILE), expected);
+    }
 }

@@ -1,26 +1,31 @@
 //! The resource graph: which actions wait for which, which resources are managed, and how each is monitored.
 //!
-//! [`Graph::compile`] derives it from a parsed `resources.crm`. It holds what the cluster state does not, so each node compiles
-//! its own. The order within a group, and that between a clone instance and its promoted role, follow from the cluster state
-//! and are not edges here. The compiler guarantees that, together with them, neither starts nor stops wait in a cycle.
+//! [`Graph::compile`] derives it from a parsed `resources.crm`. From protocol version 6 on the cluster state holds it, as an
+//! [`AgreedGraph`]; before that each node uses its own file. The order within a group, and that between a clone instance and its
+//! promoted role, are not edges. The compiler guarantees that, together with them, neither starts nor stops wait in a cycle.
 #![no_std]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
 
+mod agreed;
+mod checks;
 mod cycles;
 mod operations;
 mod orders;
+mod prerequisites;
 mod stop_time;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use hearth_placement::Model;
+use hearth_placement::{Model, Strategy};
 use hearth_types::{NodeName, ResourceSpec, plain_name};
 use serde::{Deserialize, Serialize};
 
+pub use agreed::{AgreedGraph, Source};
+pub use checks::{NodeCheck, NodeChecks};
 pub use operations::{Operation, Operations};
 
 /// A resource in one role. Promotion is the start of the promoted vertex, and demotion is its stop.
@@ -58,7 +63,8 @@ pub enum Action {
 /// How strictly an action waits for the action at the other end of an edge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Strength {
-    /// A start requires the other vertex to be running. A stop waits for a dependent, which is made to stop.
+    /// A start requires the other vertex to be running, or waits for its stop however long that takes. A stop waits for a
+    /// dependent, which is made to stop.
     Mandatory,
     /// A start requires one of the vertices whose edges have this number (`require-all=false`).
     AnyOf(usize),
@@ -77,10 +83,14 @@ pub struct Edge {
     pub action: Action,
     /// How strictly it is waited for.
     pub strength: Strength,
-    /// Only an instance on the same node satisfies a start, because the two are colocated or interleaved.
+    /// Only the instance on the same node counts, because the two are colocated, anti-colocated or interleaved.
     pub same_node: bool,
     /// The waiting vertex stops whenever the other one stops or restarts.
     pub propagates: bool,
+    /// The action waits for every instance on other nodes that is about to act. This is false for the ordinary mandatory order
+    /// after a single instance, which [`Edges::remote_dependents`] covers.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub awaits_peers: bool,
 }
 
 /// The edges of one vertex.
@@ -98,6 +108,19 @@ pub struct Edges {
     /// The start of a vertex that may be on another node waits for it.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub is_awaited_remotely: bool,
+    /// An action on another node may wait for its pending actions, so its node reports which ones to expect.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_observed: bool,
+}
+
+impl Edges {
+    /// Returns the actions that an action of this vertex waits for.
+    pub fn before(&self, action: Action) -> &[Edge] {
+        match action {
+            Action::Start => &self.start,
+            Action::Stop => &self.stop,
+        }
+    }
 }
 
 /// Whether Hearth may act on a resource. A later variant is more restrictive.
@@ -118,6 +141,14 @@ struct Resource {
     management: Management,
     /// For the started role, then the promoted role.
     roles: [(Edges, Operations); 2],
+    /// Its neighbours in its group.
+    #[serde(default)]
+    previous: Option<String>,
+    #[serde(default)]
+    next: Option<String>,
+    /// It counts against the capacity of its node.
+    #[serde(default)]
+    uses_capacity: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -127,6 +158,8 @@ struct Compiled {
     in_maintenance: bool,
     /// Nodes with the attribute `maintenance`.
     nodes_in_maintenance: BTreeSet<NodeName>,
+    #[serde(default)]
+    checks: NodeChecks,
 }
 
 /// The resource graph. Clones share it.
@@ -146,7 +179,9 @@ impl Graph {
     /// Compiles a model. An order that would close a cycle is dropped, optional orders first.
     pub fn compile(model: &Model) -> Graph {
         let mut resources = BTreeMap::new();
-        for (unit, member) in model.primitives() {
+        let members = model.units.iter().flat_map(|unit| (0..unit.members.len()).map(move |at| (unit, at)));
+        for (unit, position) in members {
+            let member = &unit.members[position];
             // Maintenance of a group or clone covers members that say `maintenance=false` themselves.
             let shells = unit.group.iter().chain(&unit.clone);
             let meta = unit.meta_of(member, &model.defaults);
@@ -159,7 +194,11 @@ impl Graph {
             let role = |promoted| (Edges::default(), Operations::compile(member, &meta, &model.operations, promoted));
             let is_promotable = unit.clone.is_some() && unit.meta(&model.defaults).promotable == Some(true);
             let roles = [role(false), if is_promotable { role(true) } else { Default::default() }];
-            resources.insert(member.id.text.clone(), Resource { management, roles });
+            let name = |position: Option<usize>| Some(unit.members.get(position?)?.id.text.clone());
+            let (previous, next) = (name(position.checked_sub(1)), name(Some(position + 1)));
+            let uses_capacity =
+                model.properties.strategy != Strategy::Default && member.needs.iter().any(|(_, amount)| *amount > 0);
+            resources.insert(member.id.text.clone(), Resource { management, roles, previous, next, uses_capacity });
         }
         let is_set = |(name, value): &(String, String)| name == MAINTENANCE_ATTRIBUTE && is_true(value);
         let nodes = model.nodes.iter().filter(|node| node.attributes.iter().any(is_set));
@@ -167,6 +206,7 @@ impl Graph {
             resources,
             in_maintenance: model.properties.maintenance == Some(true),
             nodes_in_maintenance: nodes.map(|node| NodeName::new(&node.name.text)).collect(),
+            checks: NodeChecks::new(),
         };
         for (vertex, action, edge) in orders::compile(model) {
             compiled.insert(&vertex, action, edge);
@@ -205,6 +245,12 @@ impl Graph {
         self.0.resources.get(vertex_name(spec).0).map_or(Management::Managed, |resource| resource.management)
     }
 
+    /// Returns true if a resource counts against the capacity of its node. A promotion takes no further capacity.
+    pub fn uses_capacity(&self, spec: &ResourceSpec) -> bool {
+        let (name, promoted) = vertex_name(spec);
+        !promoted && self.0.resources.get(name).is_some_and(|resource| resource.uses_capacity)
+    }
+
     /// Returns true with `maintenance-mode=true`.
     pub fn is_in_maintenance(&self) -> bool {
         self.0.in_maintenance
@@ -226,14 +272,15 @@ impl Graph {
         let mut merged = Compiled::clone(&self.0);
         for (name, resource) in previous.0.resources.iter().filter(|(name, _)| is_orphan(name)) {
             let roles = resource.roles.clone().map(|(_, operations)| (Edges::default(), operations));
-            merged.resources.insert(name.clone(), Resource { management: Management::Managed, roles });
+            merged.resources.insert(name.clone(), Resource { roles, ..Resource::default() });
         }
         let mut stops = cycles::Waits::default();
         self.0.stop_edges().for_each(|(vertex, edge)| stops.add(&vertex, &edge.other));
         for (vertex, edge) in previous.0.stop_edges() {
             let has_orphan = is_orphan(&vertex.resource) || is_orphan(&edge.other.resource);
             if has_orphan && stops.add_if_acyclic(&vertex, &edge.other) {
-                merged.insert(&vertex, Action::Stop, Edge { strength: Strength::Optional, ..edge.clone() });
+                let edge = Edge { strength: Strength::Optional, awaits_peers: !edge.same_node, ..edge.clone() };
+                merged.insert(&vertex, Action::Stop, edge);
             }
         }
         Graph(Arc::new(merged))
@@ -251,7 +298,8 @@ impl Compiled {
             other.remote_dependents.extend((!edge.same_node).then(|| vertex.clone()));
         }
         if let Some(other) = self.edges_mut(&edge.other) {
-            other.is_awaited_remotely |= (action, edge.action) == (Action::Start, Action::Start) && !edge.same_node;
+            other.is_awaited_remotely |= edge.action == Action::Start && !edge.same_node;
+            other.is_observed |= edge.awaits_peers || edge.strength == Strength::Exclusive;
         }
         if let Some(edges) = self.edges_mut(vertex) {
             match action {

@@ -1,11 +1,11 @@
-//! Compiles order constraints into edges.
+//! Compiles order constraints, and the orders that anti-colocations imply, into edges.
 
 use crate::cycles::Waits;
 use crate::{Action, Edge, Strength, Vertex};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
-use hearth_placement::{Action as Written, After, Constraint, Kind, Model, Name, Order, Role, Score};
+use hearth_placement::{Action as Written, After, Constraint, Follows, Kind, Model, Name, Order, Role, Score};
 
 /// An action of a vertex, and an edge that it waits for.
 type Wait = (Vertex, Action, Edge);
@@ -27,6 +27,15 @@ impl End {
     }
 }
 
+/// The properties of an [`Edge`] apart from its ends.
+#[derive(Clone, Copy)]
+struct Tie {
+    strength: Strength,
+    same_node: bool,
+    propagates: bool,
+    awaits_peers: bool,
+}
+
 struct Compiler<'a> {
     model: &'a Model,
     /// The unit of each name, and the member if the name is that of a primitive.
@@ -42,8 +51,12 @@ struct Compiler<'a> {
 pub(crate) fn compile(model: &Model) -> Vec<Wait> {
     let mut compiler = Compiler::new(model);
     for (number, constraint) in model.constraints.iter().enumerate() {
-        if let Constraint::Order(order) = constraint {
-            order.pairs(|pair| compiler.add_pair(order, number, &pair));
+        match constraint {
+            Constraint::Order(order) => order.pairs(|pair| compiler.add_pair(order, number, &pair)),
+            Constraint::Together(apart) if apart.score == Score::NEVER => {
+                apart.pairs(|pair| compiler.keep_apart(&pair))
+            }
+            _ => {}
         }
     }
     let mut waits = core::mem::take(&mut compiler.waits);
@@ -53,8 +66,8 @@ pub(crate) fn compile(model: &Model) -> Vec<Wait> {
     waits
 }
 
-/// Removes the edges between two actions of one kind that close a cycle. Actions of different kinds cannot deadlock, because a
-/// stop never waits for a start that is itself waiting.
+/// Removes the edges between two actions of one kind that close a cycle. For the other edges, see
+/// [`crate::Graph::prerequisites`].
 fn drop_cycles(waits: &mut Vec<Wait>, action: Action, mut acyclic: Waits) {
     let can_deadlock =
         |(_, own, edge): &Wait| *own == action && edge.action == action && edge.strength != Strength::Exclusive;
@@ -120,6 +133,11 @@ impl<'a> Compiler<'a> {
         Vertex { resource: self.model.units[unit].members[member].id.text.clone(), promoted }
     }
 
+    fn vertices(&self, end: End) -> Vec<Vertex> {
+        let all = 0..self.model.units[end.unit.0].members.len();
+        end.member.map_or(all, |member| member..member + 1).map(|member| self.vertex(end.unit, member)).collect()
+    }
+
     /// Returns the member with which an end's action begins, or with which it completes.
     fn member_of(&self, end: End, completes: bool) -> Vertex {
         let last = self.model.units[end.unit.0].members.len() - 1;
@@ -159,41 +177,74 @@ impl<'a> Compiler<'a> {
         if order.kind == Kind::Serialize {
             return self.serialize(first, then);
         }
-        let both = |action| first.action == action && then.action == action;
-        let strength = match order.kind {
-            _ if pair.is_choice && both(Action::Start) => Strength::AnyOf(number),
-            Kind::Mandatory if both(Action::Start) => Strength::Mandatory,
-            _ => Strength::Optional,
+        let is_start_order = first.action == Action::Start && then.action == Action::Start;
+        let is_choice = pair.is_choice && is_start_order;
+        let same_node = match (first.action, then.action) {
+            (Action::Start, Action::Start) => self.needs_local_instance(first.unit, then.unit, is_choice),
+            (Action::Stop, Action::Stop) => {
+                self.needs_local_instance(first.unit, then.unit, false)
+                    || self.needs_local_instance(then.unit, first.unit, false)
+            }
+            _ => false,
         };
-        let propagates = strength == Strength::Mandatory && order.and_back;
-        self.add(first, then, strength, propagates);
+        let is_mandatory = order.kind == Kind::Mandatory && !is_choice;
+        let propagates = is_mandatory && is_start_order && order.and_back;
+        let has_one_predecessor = self.model.units[first.unit.0].clone.is_none();
+        let awaits_peers = !(same_node || is_choice || (propagates && has_one_predecessor));
+        // Only a start can be made to wait for good, unless the stop of a predecessor forces that of its dependent.
+        let strength = |then: End| match is_mandatory && (propagates || then.action == Action::Start) {
+            true => Strength::Mandatory,
+            false => Strength::Optional,
+        };
+        let forward = if is_choice { Strength::AnyOf(number) } else { strength(then) };
+        self.add(first, then, Tie { strength: forward, same_node, propagates, awaits_peers });
         if order.and_back {
-            let is_mandatory = propagates || (order.kind == Kind::Mandatory && both(Action::Stop));
-            let strength = if is_mandatory { Strength::Mandatory } else { Strength::Optional };
-            self.add(then.inverse(), first.inverse(), strength, false);
+            let same_node = match (first.action, then.action) {
+                (Action::Stop, Action::Stop) => self.needs_local_instance(then.unit, first.unit, false),
+                _ => same_node,
+            };
+            let awaits_peers = !same_node && (awaits_peers || is_choice);
+            let tie = Tie { strength: strength(first.inverse()), same_node, propagates: false, awaits_peers };
+            self.add(then.inverse(), first.inverse(), tie);
         }
     }
 
-    fn add(&mut self, first: End, then: End, strength: Strength, propagates: bool) {
-        let same_node = first.action == Action::Start
-            && self.needs_local_instance(first.unit, then.unit, matches!(strength, Strength::AnyOf(_)));
-        let edge = Edge { other: self.member_of(first, true), action: first.action, strength, same_node, propagates };
-        self.waits.push((self.member_of(then, false), then.action, edge));
+    fn add(&mut self, first: End, then: End, Tie { strength, same_node, propagates, awaits_peers }: Tie) {
+        let (other, action) = (self.member_of(first, true), first.action);
+        let edge = Edge { other, action, strength, same_node, propagates, awaits_peers };
+        // A mandatory order reaches the other members through the group. Any other order must also hold if only they act.
+        let is_inherited = first.action == then.action && strength != Strength::Optional;
+        let waiting = if is_inherited { vec![self.member_of(then, false)] } else { self.vertices(then) };
+        self.waits.extend(waiting.into_iter().map(|vertex| (vertex, then.action, edge.clone())));
+    }
+
+    /// Lets neither resource start on a node before the other one has stopped there.
+    fn keep_apart(&mut self, pair: &Follows<'_>) {
+        let end = |name: &Name, role: Option<Role>| match role {
+            Some(Role::Unpromoted) => None,
+            Some(Role::Promoted) => self.end(name, Written::Promote),
+            Some(Role::Started) | None => self.end(name, Written::Start),
+        };
+        let ends = end(pair.follower, pair.follower_role).zip(end(pair.leader, pair.leader_role));
+        let tie = Tie { strength: Strength::Mandatory, same_node: true, propagates: false, awaits_peers: false };
+        if let Some((one, other)) = ends.filter(|(one, other)| one.unit.0 != other.unit.0) {
+            self.add(one.inverse(), other, tie);
+            self.add(other.inverse(), one, tie);
+        }
     }
 
     /// Lets no start or stop of one end overlap a start or stop of the other. Of two that start together, `first` begins.
     fn serialize(&mut self, first: End, then: End) {
-        self.add(first, then, Strength::Optional, false);
-        let vertices = |end: End| -> Vec<Vertex> {
-            let all = 0..self.model.units[end.unit.0].members.len();
-            end.member.map_or(all, |member| member..member + 1).map(|member| self.vertex(end.unit, member)).collect()
-        };
-        let (firsts, thens) = (vertices(first), vertices(then));
+        let same_node = self.needs_local_instance(first.unit, then.unit, false);
+        let tie = Tie { strength: Strength::Optional, same_node, propagates: false, awaits_peers: !same_node };
+        self.add(first, then, tie);
+        let (firsts, thens) = (self.vertices(first), self.vertices(then));
         let pairs = firsts.iter().flat_map(|one| thens.iter().flat_map(move |other| [(one, other), (other, one)]));
         for (vertex, other) in pairs {
             for own in [Action::Start, Action::Stop] {
                 let (other, strength) = (other.clone(), Strength::Exclusive);
-                let edge = Edge { other, action: own, strength, same_node: true, propagates: false };
+                let edge =
+                    Edge { other, action: own, strength, same_node: true, propagates: false, awaits_peers: false };
                 self.waits.push((vertex.clone(), own, edge));
             }
         }

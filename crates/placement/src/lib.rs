@@ -38,7 +38,7 @@ pub use options::{Context, Lookup, OptionRow, Support, Values, option_rows};
 pub use pairs::{After, Follows};
 pub use present::{Before, Place, Present};
 pub use rank::Rank;
-pub use read::{Definition, Translation, definitions, is_keyword, is_xml, read, split_words, translate};
+pub use read::{Definition, Translation, definitions, is_keyword, is_xml, outline, read, split_words, translate};
 pub use report::{Complaint, Level, Places, UNSUPPORTED_OPTION, allows_start};
 pub use rules::Rules;
 pub use score::Score;

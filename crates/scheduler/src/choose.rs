@@ -4,6 +4,7 @@ mod held;
 mod limit;
 mod order;
 mod preferences;
+pub(crate) mod sequence;
 mod since;
 mod steps;
 pub(crate) mod unmanaged;

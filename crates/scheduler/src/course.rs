@@ -1,6 +1,7 @@
 //! What a plan rests on, kept for the next one: so a plan costs what has changed, not what is there.
 
 use crate::choose::Planner;
+use crate::choose::sequence::is_sequenced;
 use crate::choose::unmanaged::is_in_maintenance;
 use crate::wanted::{Target, Targets, see_again, targets};
 use crate::{Alive, Planned};
@@ -18,6 +19,8 @@ pub struct Course {
     targets: Arc<Targets>,
     /// The promoted roles that have a node to go to. They may be waiting for any group that is starting.
     promotions: Vec<GroupId>,
+    /// The groups whose actions may be waiting for those of groups that are not their neighbours in `targets`.
+    sequenced: Vec<GroupId>,
 }
 
 /// Where resources.crm wishes every group by one record: the part of a plan that costs what is there.
@@ -65,8 +68,12 @@ impl Course {
         if record.attributes != by.attributes && record.node_order.iter().any(has_switched) {
             return None;
         }
+        let mut groups = record.concerned_since(by)?;
+        if !view.graph.checks().is_empty() && record.attributes != by.attributes {
+            groups.extend(view.graph.checks().keys().cloned());
+        }
         // With such a failure everything leaves a node.
-        record.concerned_since(by).filter(|groups| groups.is_empty() || !view.failing.has(OnFail::Standby))
+        (groups.is_empty() || !view.failing.has(OnFail::Standby)).then_some(groups)
     }
 
     fn follow_by(
@@ -79,6 +86,8 @@ impl Course {
         let stands = !view.rules.is_empty() && concerned.as_ref().is_some_and(|groups| self.stands(record, groups));
         self.by = Some((record.clone(), view.clone()));
         let Some(mut concerned) = concerned else {
+            let groups = record.model.groups.iter().filter(|group| is_sequenced(&view.graph, group));
+            self.sequenced = groups.map(|group| group.id.clone()).collect();
             self.renew(record, place());
             return None;
         };
@@ -96,8 +105,20 @@ impl Course {
         concerned.extend(neighbours);
         if !concerned.is_empty() {
             concerned.extend(self.promotions.iter().cloned());
+            concerned.extend(self.sequenced.iter().filter(|id| !self.is_at_rest(record, id)).cloned());
         }
         Some(concerned)
+    }
+
+    /// Returns true if a group has no start or stop ahead.
+    fn is_at_rest(&self, record: &Record, id: &GroupId) -> bool {
+        let Some((group, target)) = record.model.group(id).zip(self.targets.get(id)) else { return true };
+        match record.assignments.get(id) {
+            Some(_) => {
+                target.node.is_some() && [target.up, record.included_members(group).len()] == [target.members; 2]
+            }
+            None => target.node.is_none(),
+        }
     }
 
     /// The actions for these groups, by the record that it has followed last, in the order of the model.

@@ -3,6 +3,7 @@
 use alloc::format;
 use alloc::string::String;
 use hearth_cib::{Failure, MemberState, Record};
+use hearth_graph::NodeCheck;
 use hearth_types::{FailureScope, GroupSpec, NodeName, OnFail, OpAction, ResourceSpec};
 
 use crate::{Alive, Cause, foreign};
@@ -111,7 +112,31 @@ pub(crate) fn obstacle_by(
     if general.now.is_some() {
         return general.now.clone();
     }
-    of_group(record, view, group, name).or_else(|| general.worn.clone())
+    unmet_check(record, view, group, name)
+        .or_else(|| of_group(record, view, group, name))
+        .or_else(|| general.worn.clone())
+}
+
+/// Returns the results of a group's required or preferred checks on a node, each with the name of the check.
+pub(crate) fn check_results<'a>(
+    record: &'a Record,
+    view: &'a Alive,
+    (group, node): (&GroupSpec, &'a NodeName),
+    is_required: bool,
+) -> impl Iterator<Item = (&'a str, Option<bool>)> + Clone + use<'a> {
+    let checks = view.graph.checks().get(&group.id).into_iter().flatten();
+    let names = checks.filter(move |check| check.is_required == is_required).map(|check| check.attribute.as_str());
+    names.map(move |name| (name, NodeCheck::result(record.attribute(node, name))))
+}
+
+/// Returns a required check that does not pass on a node. An unknown result evicts nothing, so a restart of the daemon moves nothing.
+fn unmet_check(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -> Option<Obstacle> {
+    let results = check_results(record, view, (group, name), true);
+    let find = |wanted: Option<bool>| results.clone().find(|(_, result)| *result == wanted).map(|(check, _)| check);
+    match find(Some(false)) {
+        Some(check) => leave_at_once(Cause::Wished, &format!("fails the check {check}")),
+        None => wait(format!("has no result of the check {} yet", find(None)?)),
+    }
 }
 
 fn now(record: &Record, view: &Alive, name: &NodeName) -> Option<Obstacle> {

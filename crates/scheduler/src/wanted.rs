@@ -55,7 +55,8 @@ impl Target {
     fn observe(&mut self, record: &Record, view: &Alive, id: &GroupId) {
         let assigned = record.assignments.get(id).map(|assignment| &assignment.node);
         let here = record.model.group(id).zip(assigned).filter(|_| assigned == self.node.as_ref());
-        self.up = here.map_or(0, |(group, node)| {
+        // An unmanaged group keeps its target when its node shuts down, but it stops all the same.
+        self.up = here.filter(|(_, node)| !view.leaving.contains(*node)).map_or(0, |(group, node)| {
             let runs = |member: &&ResourceSpec| match record.states.get(&(member.id.clone(), node.clone())) {
                 Some(ResourceState::Failed) => view.failing.on_fail(&member.id) == OnFail::Ignore,
                 state => state == Some(&ResourceState::Started),

@@ -315,6 +315,7 @@ impl Layout {
                 witnesses: self.witness.map(|node| self.names[node].clone()).into_iter().collect(),
             },
             graph: Default::default(),
+            source: Default::default(),
             rules: Default::default(),
             failing: self.failing.clone(),
             mounts: Default::default(),

@@ -137,27 +137,45 @@ impl Failing {
     }
 }
 
-/// The same of all resources. Copies share it.
+/// Failure settings by resource. Clones share them.
+pub type FailureSettings = Arc<BTreeMap<ResourceId, Failing>>;
+
+/// The failure settings of all resources.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailurePolicy {
     usual: Failing,
-    named: Arc<BTreeMap<ResourceId, Failing>>,
+    named: FailureSettings,
+    /// The settings of resources.crm, which rank between the other two.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    configured: FailureSettings,
 }
 
 impl FailurePolicy {
-    /// `usual` counts for whatever `named` does not say.
+    /// Creates the policy of ha.cf. `usual` applies to whatever `named` does not set.
     pub fn new(usual: Failing, named: BTreeMap<ResourceId, Failing>) -> FailurePolicy {
-        FailurePolicy { usual, named: Arc::new(named) }
+        FailurePolicy { usual, named: Arc::new(named), configured: Arc::default() }
     }
 
-    /// Whether nothing was written.
+    /// Returns this policy with other settings from resources.crm.
+    #[must_use]
+    pub fn with_configured(&self, configured: &FailureSettings) -> FailurePolicy {
+        FailurePolicy { usual: self.usual, named: self.named.clone(), configured: configured.clone() }
+    }
+
+    /// Returns the settings from resources.crm.
+    pub fn configured(&self) -> &FailureSettings {
+        &self.configured
+    }
+
+    /// Returns true if nothing is configured.
     pub fn is_empty(&self) -> bool {
-        self.usual == Failing::default() && self.named.is_empty()
+        self.usual == Failing::default() && self.named.is_empty() && self.configured.is_empty()
     }
 
-    /// What was written of a resource.
+    /// Returns the settings of a resource.
     pub fn of(&self, id: &ResourceId) -> Failing {
-        self.named.get(id).map_or(self.usual, |own| own.over(self.usual))
+        let layers = [&self.configured, &self.named].into_iter().filter_map(|settings| settings.get(id));
+        layers.fold(self.usual, |below, own| own.over(below))
     }
 
     /// Returns the response to a failed monitor.
@@ -184,7 +202,7 @@ impl FailurePolicy {
 
     /// Returns true if this response is configured for any action of any resource.
     pub fn has(&self, response: OnFail) -> bool {
-        let mut all = [&self.usual].into_iter().chain(self.named.values());
+        let mut all = [&self.usual].into_iter().chain(self.named.values()).chain(self.configured.values());
         all.any(|it| [it.on_fail, it.on_start_fail, it.on_stop_fail].contains(&Some(response)))
     }
 }

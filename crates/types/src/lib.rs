@@ -28,7 +28,7 @@ pub use alert::AlertId;
 pub use claim::{ClaimHolder, ClaimWant};
 pub use copies::{copy_name, plain_name, promoted_name};
 pub use epoch::{Admission, AssignmentId, EpochName, Incarnation, Index, MessageNumber, PermitKind};
-pub use failing::{Failing, FailurePolicy, FailureScope, MultipleActive, OnFail};
+pub use failing::{Failing, FailurePolicy, FailureScope, FailureSettings, MultipleActive, OnFail};
 pub use fence::{FenceId, FenceTask};
 pub use node::{LinkId, NodeIdentity, NodeName};
 pub use op::{OpAction, OpId, OpOptions, OpOutcome, OpRequest, OpResult};

@@ -122,7 +122,7 @@ fn one_address_per_line() {
     measure("one address per line", [130, 1300], |_| 1);
 }
 
-/// The sizes are smaller, because the executor's work for one group grows with the cube of its length.
+/// The sizes are smaller, because the executor's work for one group grows with the square of its length.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn all_addresses_in_one_line() {

@@ -6,6 +6,7 @@ mod cluster;
 mod table;
 
 mod attributes;
+mod graph;
 mod leases;
 mod maintenance;
 mod members;

@@ -23,6 +23,7 @@ fn kind(entry: &Entry) -> &'static str {
     match entry {
         Entry::Noop => "noop",
         Entry::Configure { .. } => "configure",
+        Entry::Graph { .. } => "graph",
         Entry::Admit { .. } => "admit",
         Entry::Probed { .. } => "probed",
         Entry::Forced { .. } => "forced",
@@ -57,7 +58,7 @@ fn kind(entry: &Entry) -> &'static str {
     }
 }
 
-const KINDS: usize = 33;
+const KINDS: usize = 34;
 
 fn attribute(of: Holder) -> Vec<AttributeChange> {
     vec![AttributeChange { of, name: "x".into(), value: Some("1".into()) }]
@@ -138,6 +139,7 @@ fn entries(it: &Cluster) -> Vec<(&'static str, Entry)> {
         ("it", maintain(request(1))),
         ("standby", Entry::Override { request: request(1), change: Override::Standby(name()), by: "root".into() }),
         ("", Entry::Limit { group: "10.0.0.1".into(), from: Some("web".into()), reason: "test".into() }),
+        ("", Entry::Graph { digest: it.0.digest, source: Default::default() }),
         ("", rewrite(request(1))),
         ("of it", Entry::Aged { resource: "web".into(), node: name(), action: OpAction::Start, index: it.0.applied }),
         ("that it cannot speak", Entry::RaiseWire { version: it.0.wire_version + 1, stated: speaks(9) }),

@@ -23,6 +23,7 @@ use hearth_placement::{Context, Lookup, Model, Name, Support, definitions};
 use hearth_types::NodeName;
 pub use resources::placeholder_groups;
 pub(crate) use resources::{resources, runs_something};
+pub(crate) use shared::graph_source;
 pub use shared::{crm_digest, other_device, with_devices_of, without_devices};
 
 const PAIR: &str = "write NAME=VALUE without blanks around `=`, and quotes around a value with blanks";

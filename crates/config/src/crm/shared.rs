@@ -5,7 +5,9 @@ use crate::digest::Fnv;
 use crate::lex::lines;
 use alloc::string::String;
 use alloc::vec::Vec;
-use hearth_placement::{Definition, definitions, split_words};
+use hearth_graph::Source;
+use hearth_placement::{Definition, Rules, definitions, outline, split_words};
+use hearth_types::FailurePolicy;
 
 /// Equal where two files want the same to run; zero where nothing is to run.
 ///
@@ -28,6 +30,19 @@ pub fn crm_digest(text: &str) -> u64 {
         hash.texts(words.iter().map(String::as_str));
     }
     hash.value()
+}
+
+/// Returns the graph of a file as the cluster state stores it. `can_fence` decides what `on-fail=fence` means.
+pub(crate) fn graph_source(text: &str, rules: &Rules, failing: &FailurePolicy, can_fence: bool) -> Source {
+    let text = outline(text);
+    // Each node may define its devices at another place in its file.
+    let mut devices: Vec<&str> = of_devices(&text).into_iter().map(|it| &text[it.lines]).collect();
+    devices.sort_unstable();
+    devices.extend(can_fence.then_some("can fence"));
+    let mut hash = Fnv::new();
+    hash.texts(devices.into_iter());
+    let (digest, failing) = (rules.digest(), failing.configured().clone());
+    Source { text: text.into(), digest, devices: hash.value(), failing, ..Source::default() }
 }
 
 /// Returns each definition that is a fence device or names one.

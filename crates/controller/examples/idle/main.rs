@@ -292,6 +292,7 @@ fn config(local: usize, count: usize) -> Config {
         resources: ResourceModel { groups: groups(count), auto_failback: AutoFailback::Off, witnesses: Vec::new() },
         rules: Default::default(),
         graph: Default::default(),
+        source: Default::default(),
         failing: Default::default(),
         mounts: Default::default(),
         names: Default::default(),

@@ -123,7 +123,7 @@ impl Cluster {
                 "in maintenance, so no other node starts it: {list}; `hearth maintenance off` on another node ends that"
             )
         });
-        let failing = &self.config.failing;
+        let failing = &self.failing();
         let waits = |id: &ResourceId| record.holding_failure(failing, id, &self.local).is_some();
         let has_failed = |group: &GroupSpec| group.resources.iter().any(|it| waits(&it.id));
         let failed =

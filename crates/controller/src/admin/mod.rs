@@ -357,7 +357,7 @@ impl Requests {
             ClearSubject::Resource(id) => record.model.resource(id).is_some_and(|(group, _)| group.id == *moved),
         };
         // Who is placed by scores goes where they put it; others stay.
-        let is_wished = |group: &GroupId| cluster.config.rules.names(plain_name(group.as_str()).0);
+        let is_wished = |group: &GroupId| cluster.rules().names(plain_name(group.as_str()).0);
         let moved: Vec<&str> =
             record.placements.keys().filter(|id| is_meant(id) && is_wished(id)).map(GroupId::as_str).collect();
         let goal = match moved[..] {

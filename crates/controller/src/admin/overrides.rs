@@ -109,7 +109,7 @@ impl Cluster {
     fn check_startable(&self, record: &Record, members: &Members<'_>, name: &str) -> Result<(), Reply> {
         let Some((group, first)) = members.first() else { return Ok(()) };
         let unit = plain_name(group.id.as_str()).0;
-        if self.config.rules.is_off(unit) {
+        if self.rules().is_off(unit) {
             let help = format!("run `hearth configure role {unit} Started`");
             return Err(refused(format!("{name} is stopped by resources.crm"), Some(&help), false));
         }

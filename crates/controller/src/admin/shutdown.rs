@@ -98,7 +98,7 @@ impl Agreement {
         let has_successor = can_agree && cluster.members.peers().any(stays);
         let is_given_something = cluster.is_given_something();
         // Orders across nodes also hold when all nodes are stopping.
-        let follows_plan = has_successor || (can_agree && is_given_something && !cluster.config.rules.is_empty());
+        let follows_plan = has_successor || (can_agree && is_given_something && !cluster.rules().is_empty());
         let repeat = if is_given_something { REPEAT_SOON } else { REPEAT };
         // While all nodes are stopping, a new DC must still learn of this one, or it renews the assignments without end.
         let dc_must_know = is_given_something && cluster.is_many() && cluster.has_quorum() && !cluster.ledger.is_dc();

@@ -23,14 +23,14 @@ impl Unmanaged {
 }
 
 impl Cluster {
-    /// Returns true if the cluster runs this node's resources.crm and that has `maintenance-mode=true`.
+    /// Returns true if the cluster runs with `maintenance-mode=true`.
     pub(crate) fn has_maintenance_mode(&self) -> bool {
-        self.config.graph.is_in_maintenance() && self.ledger.record().is_some_and(|it| it.digest == self.digest.1)
+        self.graph().is_in_maintenance() && self.ledger.record().is_some_and(|it| it.digest == self.graph_digest())
     }
 
     /// Returns why a group is not acted on, or `None` if it is managed or only `hearth maintenance` applies.
     pub(crate) fn unmanaged(&self, record: &Record, group: &GroupSpec) -> Option<Unmanaged> {
-        let graph = &self.config.graph;
+        let graph = self.graph();
         let found = |cause: String, setting: &str, is_monitored| {
             Some(Unmanaged { cause, remedy: format!("remove {setting} from resources.crm"), is_monitored })
         };

@@ -124,6 +124,7 @@ impl Alerts {
             | ReportKind::NotRunning
             | ReportKind::Running
             | ReportKind::Sent
+            | ReportKind::Outlook(_)
             | ReportKind::Stale => return,
             ReportKind::MigrationFailed { code, message } => (OpAction::MigrateTo, *code, message),
             ReportKind::StartFailed { code, message } => (OpAction::Start, *code, message),

@@ -48,7 +48,8 @@ impl Cluster {
             Entry::Standing { node, unservable, pings } => {
                 return self.note_standing(fx, now, node, unservable, *pings);
             }
-            Entry::Noop | Entry::Epoch { .. } | Entry::Attributes { .. } | Entry::Leased { .. } => return,
+            Entry::Noop | Entry::Graph { .. } | Entry::Epoch { .. } => return,
+            Entry::Attributes { .. } | Entry::Leased { .. } => return,
             Entry::Configure { model, .. } => configured(model.groups.len()),
             Entry::Admit { node, .. } => {
                 // The others vouch for an admission that they have heard of.
@@ -163,6 +164,7 @@ impl Cluster {
             ReportKind::Started => (Severity::Info, "resource-started", format!("{resource} runs on {node}.")),
             ReportKind::Stopped => (Severity::Info, "resource-stopped", format!("{resource} is stopped on {node}.")),
             ReportKind::NotRunning | ReportKind::Unexpected { .. } => return,
+            ReportKind::Outlook(_) => return,
             ReportKind::Stale => {
                 (Severity::Info, "resource-restarting", format!("{resource} is being restarted on {node}."))
             }

@@ -89,7 +89,7 @@ impl Cluster {
     /// `failure_timeout`, once every node of the record can read what it leads to (R-WIRE-6).
     pub(crate) fn failure_timeout(&self, resource: &ResourceId) -> Option<Duration> {
         let speaks = self.ledger.record().is_some_and(|record| record.wire_version >= FORGETS_FROM);
-        let own = self.config.failing.of(resource).timeout;
+        let own = self.failing().of(resource).timeout;
         let timeout =
             own.map_or(self.config.cluster.timing.failure_timeout, |own| Some(own).filter(|own| !own.is_zero()));
         timeout.filter(|_| speaks)
@@ -100,7 +100,7 @@ impl Cluster {
         let record = self.ledger.record().filter(|record| record.wire_version >= FORGETS_FROM)?;
         let (group, spec) = record.model.resource(resource)?;
         // Nor is what people want to see first, while its node is away.
-        let waits = record.holding_failure(&self.config.failing, resource, node).is_some();
+        let waits = record.holding_failure(&self.failing(), resource, node).is_some();
         let has_node =
             |at: &Assignment| !self.has_failed_start(record, group, &at.node) && !record.is_excluded(resource);
         // A fatal error stops every instance of a clone, so each retry would start and stop the healthy ones.
@@ -109,7 +109,7 @@ impl Cluster {
             failure.is_some_and(|it| spec.failure_scope(it.code) == FailureScope::Cluster)
         };
         let is_fatal =
-            self.config.graph.edges(spec).is_some() && [OpAction::Start, OpAction::Monitor].into_iter().any(is_fatal);
+            self.graph().edges(spec).is_some() && [OpAction::Start, OpAction::Monitor].into_iter().any(is_fatal);
         if waits || is_fatal || record.assignments.get(&group.id).is_some_and(has_node) {
             return None;
         }
@@ -135,7 +135,7 @@ impl Cluster {
 
     /// Returns true if a failed start bans a member of a group from a node.
     fn has_failed_start(&self, record: &Record, group: &GroupSpec, node: &NodeName) -> bool {
-        group.resources.iter().any(|member| record.is_banned_by_start(&self.config.failing, &member.id, node))
+        group.resources.iter().any(|member| record.is_banned_by_start(&self.failing(), &member.id, node))
     }
 }
 

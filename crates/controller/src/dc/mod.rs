@@ -117,6 +117,13 @@ impl Cluster {
         }
     }
 
+    /// Proposes the first graph after the wire version has been raised, and a new one when the fence devices have changed.
+    pub(crate) fn propose_graph(&mut self) {
+        if let Some(entry) = self.record_with_pending().and_then(|record| self.missing_graph(record)) {
+            self.propose(entry);
+        }
+    }
+
     /// A node that wants to stop leaves the voters when nothing may be active there (R-LEAVE-1).
     pub(crate) fn let_leavers_go(&mut self) {
         for name in self.leaving.clone() {
@@ -291,7 +298,7 @@ impl Dc {
         let mut alive: BTreeSet<NodeName> = cluster.others().filter(|name| cluster.is_there(name)).cloned().collect();
         alive.insert(cluster.local.clone());
         let (leaving, without_disk) = (cluster.leaving.clone(), cluster.without_disk());
-        let (rules, failing) = (cluster.config.rules.clone(), cluster.config.failing.clone());
+        let (rules, graph, failing) = cluster.planning_inputs();
         let (quarantined, foreign) = (self.quarantined(cluster), cluster.foreign_addresses());
         Alive {
             alive,
@@ -299,8 +306,8 @@ impl Dc {
             without_disk,
             quarantined,
             foreign,
-            rules,
-            graph: cluster.config.graph.clone(),
+            rules: rules.clone(),
+            graph: graph.clone(),
             failing,
         }
     }

@@ -8,7 +8,7 @@ use crate::dc::Dc;
 use crate::dc::adoption::{pin_if_adopted, propose_adoptions};
 use crate::effects::Effects;
 use crate::fencing::Fencing;
-use crate::later::{Later, is_large};
+use crate::later::Later;
 use crate::requests::Requests;
 use hearth_cib::Record;
 use hearth_scheduler::{Alive, Course, Wished};
@@ -72,7 +72,7 @@ impl Plans {
                 return true;
             }
         }
-        if is_large(record) && self.tries < OUTDATED && self.course.would_place(record, alive) {
+        if record.is_large() && self.tries < OUTDATED && self.course.would_place(record, alive) {
             let by = (record.clone(), alive.clone());
             let wished = Later::new(move || Wished::by(by.0, by.1));
             (self.asked, self.tries) = (Some((wished.clone(), false)), self.tries + 1);
@@ -119,16 +119,16 @@ impl Dc {
     /// Whether a node that is read from a checkpoint plans as this one does, by [`Dc::take_up_plans`]. In a small cluster it
     /// looks at all groups at once, and comes to the same.
     pub(crate) fn can_be_taken_up(&self, cluster: &Cluster) -> bool {
-        let Some(record) = cluster.record_with_pending().filter(|record| is_large(record)) else { return true };
+        let Some(record) = cluster.record_with_pending().filter(|record| record.is_large()) else { return true };
         self.plans.are_made() && (self.planned.is_none() || self.is_planned(cluster, record))
     }
 
     /// Finds again what a checkpoint leaves out.
     pub(crate) fn take_up_plans(&mut self, cluster: &Cluster) {
-        let Some(record) = cluster.record_with_pending().filter(|record| is_large(record)) else { return };
+        let Some(record) = cluster.record_with_pending().filter(|record| record.is_large()) else { return };
         if let Some((_, alive, _)) = self.planned.as_mut() {
-            (alive.rules, alive.failing) = (cluster.config.rules.clone(), cluster.config.failing.clone());
-            alive.graph = cluster.config.graph.clone();
+            let (rules, graph, failing) = cluster.planning_inputs();
+            (alive.rules, alive.graph, alive.failing) = (rules.clone(), graph.clone(), failing);
             self.plans.course.follow(record, alive);
         }
     }
@@ -184,7 +184,7 @@ impl Dc {
     /// Whether the plan was made for this record and for those who are there now.
     fn is_planned(&self, cluster: &Cluster, record: &Record) -> bool {
         let Some((applied, there, epoch)) = &self.planned else { return false };
-        let nodes = &cluster.config.cluster.nodes;
+        let (nodes, (rules, _, failing)) = (&cluster.config.cluster.nodes, cluster.planning_inputs());
         *applied == record.applied
             && *epoch == record.epoch
             && there.leaving == cluster.leaving
@@ -192,8 +192,8 @@ impl Dc {
             && nodes.iter().all(|name| there.without_disk.contains(name) == cluster.says_it_cannot_write(name))
             && there.quarantined == self.quarantined(cluster)
             && there.foreign == cluster.foreign_addresses()
-            && there.rules == cluster.config.rules
-            && there.failing == cluster.config.failing
+            && there.rules == *rules
+            && there.failing == failing
             && cluster.others().all(|name| there.alive.contains(name) == cluster.is_there(name))
     }
 }

@@ -190,7 +190,7 @@ impl Cluster {
         let name = EpochName { number: 0, founder: self.local.clone(), nonce: 0 };
         let mut record = Record::found(name, Vec::new());
         let index = record.applied.next();
-        record.apply(index, &self.whole_configuration()).ok()?;
+        record.apply(index, &self.resources_entry(self.config.cluster.nodes.clone())).ok()?;
         Some(record)
     }
 }

@@ -26,7 +26,7 @@ impl Cluster {
         let open = |id: &ResourceId| {
             let blocked = record.states.get(&(id.clone(), node.clone())) == Some(&ResourceState::Blocked);
             let by_time = self.is_many() && record.spec(id).is_some_and(|spec| spec.address().is_some());
-            let is_wanted = self.config.failing.response(id, OpAction::Stop) == OnFail::Fence;
+            let is_wanted = self.failing().response(id, OpAction::Stop) == OnFail::Fence;
             blocked && !by_time && is_wanted && record.failure_count(id, node, OpAction::Stop) > 0
         };
         // Few stops fail: with hundreds of resources that is the shorter list.
@@ -38,7 +38,7 @@ impl Cluster {
     }
 
     fn is_fatal(&self, record: &Record, id: &ResourceId, node: &NodeName) -> bool {
-        record.has_fatal_failure(&self.config.failing, id, node)
+        record.has_fatal_failure(&self.failing(), id, node)
     }
 
     /// What became of it there, behind its name.

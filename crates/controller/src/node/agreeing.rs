@@ -130,6 +130,7 @@ impl Node {
         propose_refused(&mut self.cluster, &self.epoch);
         self.epoch.propose_strangers(&mut self.cluster, &mut self.fx, now);
         self.cluster.propose_wire(now);
+        self.cluster.propose_graph();
         self.dc.propose_standings(&mut self.cluster, now);
         self.dc.propose_aged(&mut self.cluster, now);
         self.cluster.let_leavers_go();

@@ -2,9 +2,12 @@
 
 use crate::node::Node;
 use crate::{Output, Severity};
-use hearth_cib::{Entry, ReportKind};
+use hearth_cib::{Entry, Record, ReportKind};
 use hearth_executor::{AddressChange, ExecutorInput, ExecutorOutput, Rights};
 use hearth_types::{OpAction, ResourceId, Timestamp};
+
+/// The most reports in one message of a large cluster. The DC applies them in one loop iteration.
+const REPORTS_TOGETHER: usize = 64;
 
 impl Node {
     pub(super) fn tell(&mut self, now: Timestamp, input: ExecutorInput<'_>) {
@@ -16,8 +19,17 @@ impl Node {
         let mut orders = Vec::new();
         self.resources.take_back_silence(&self.cluster, now, &mut orders);
         self.resources.executor.handle(now, input, &mut orders);
+        let is_large = self.cluster.record().is_some_and(Record::is_large);
+        let (mut entries, together) = (Vec::new(), if is_large { REPORTS_TOGETHER } else { 1 });
         for order in orders {
-            self.carry_out_order(now, order);
+            let is_report = matches!(order, ExecutorOutput::Report(_));
+            if entries.len() >= together || (!is_report && !entries.is_empty()) {
+                self.agreement.submit(&mut self.cluster, std::mem::take(&mut entries));
+            }
+            self.carry_out_order(now, order, &mut entries);
+        }
+        if !entries.is_empty() {
+            self.agreement.submit(&mut self.cluster, entries);
         }
     }
 
@@ -26,7 +38,7 @@ impl Node {
         let adoptable = self.lease.inherited.clone();
         let policy = self.cluster.executor_policy();
         self.tell(now, ExecutorInput::Policy(policy));
-        self.tell(now, ExecutorInput::Failing(self.cluster.config.failing.clone()));
+        self.tell(now, ExecutorInput::Failing(self.cluster.failing()));
         self.tell(now, ExecutorInput::Started { adoptable });
         self.tell(now, ExecutorInput::OpenFailures(self.lease.failures.clone()));
         if let Some(graph) = self.resources.new_graph(&self.cluster) {
@@ -36,8 +48,9 @@ impl Node {
 
     /// Tells the executor what changed since it was last told, and runs what is due.
     pub(super) fn run_executor(&mut self, now: Timestamp) {
-        if *self.resources.executor.failing() != self.cluster.config.failing {
-            self.tell(now, ExecutorInput::Failing(self.cluster.config.failing.clone()));
+        let failing = self.cluster.failing();
+        if *self.resources.executor.failing() != failing {
+            self.tell(now, ExecutorInput::Failing(failing));
         }
         if let Some(graph) = self.resources.new_graph(&self.cluster) {
             self.tell(now, graph);
@@ -101,8 +114,8 @@ impl Node {
         self.resources.shadow_probed = self.cluster.ledger.has_no_epoch() && self.resources.everything_is_known();
     }
 
-    /// Does what the executor orders. What it orders of the machine goes out as it is.
-    fn carry_out_order(&mut self, now: Timestamp, order: ExecutorOutput) {
+    /// Does what the executor orders. What it orders of the machine goes out as it is. A report is added to `entries`.
+    fn carry_out_order(&mut self, now: Timestamp, order: ExecutorOutput, entries: &mut Vec<Entry>) {
         match order {
             ExecutorOutput::StartOp(request) => {
                 if request.action == OpAction::Start && request.resource.address().is_some() {
@@ -124,8 +137,7 @@ impl Node {
                     self.drain_ledger(now);
                 }
                 self.cluster.note_failure_time(now, &report);
-                let entry = self.cluster.as_entry(&report);
-                self.agreement.submit(&mut self.cluster, vec![entry]);
+                entries.push(self.cluster.as_entry(&report));
             }
             ExecutorOutput::ProbesDone => {
                 self.resources.probes_done = true;

@@ -84,7 +84,17 @@ impl Cluster {
         self.configuration(self.config.cluster.nodes.clone())
     }
 
+    /// Returns one entry, so that no node acts on the new resources by the old graph.
     fn configuration(&self, nodes: Vec<NodeName>) -> Entry {
+        let resources = self.resources_entry(nodes);
+        match self.ledger.record().and_then(|record| self.graph_entry(record)) {
+            Some(graph) => Entry::Batch(vec![resources, graph]),
+            None => resources,
+        }
+    }
+
+    /// Returns the entry that configures the resources of this node's files on these nodes.
+    pub(crate) fn resources_entry(&self, nodes: Vec<NodeName>) -> Entry {
         let mut model = self.config.resources.clone();
         if let Some(record) = self.ledger.record() {
             self.connectivity.scripts.called_as_before(&mut model, &record.model);

@@ -2,7 +2,7 @@
 
 use crate::Output;
 use crate::effects::refused;
-use crate::later::{Later, is_large};
+use crate::later::Later;
 use crate::view::View;
 use hearth_cib::Record;
 use hearth_control::Reply;
@@ -34,7 +34,7 @@ impl View<'_> {
             let Some(record) = cluster.ledger.record() else {
                 return refused("this node has not joined a cluster yet".to_owned(), None, false);
             };
-            let (rules, failing) = (&cluster.config.rules, &cluster.config.failing);
+            let (rules, failing) = (cluster.rules(), &cluster.failing());
             match serde_json::to_string(&State { record, alive: dc.alive(cluster), rules, failing }) {
                 Ok(json) => Reply::State { json },
                 Err(error) => refused(format!("the cluster state cannot be serialised: {error}"), None, false),
@@ -51,7 +51,7 @@ impl View<'_> {
         if tokens.is_empty() {
             return Vec::new();
         }
-        if !self.cluster.record().is_some_and(is_large) {
+        if !self.cluster.record().is_some_and(|record| record.is_large()) {
             let replies = std::iter::repeat_n(Box::new(make(*self)), tokens.len());
             return tokens.iter().zip(replies).map(|(&token, reply)| Output::Reply { token, reply, more }).collect();
         }

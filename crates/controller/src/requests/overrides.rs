@@ -102,7 +102,7 @@ impl Cluster {
         let Some((group, _)) = record.model.resource(id).filter(|_| record.is_admitted(node)) else { return false };
         let is_wanted = record.wants(id, node).is_some();
         let is_stuck = |member: &ResourceSpec| {
-            let failing = &self.config.failing;
+            let failing = &self.failing();
             record.is_blocked(&member.id, node)
                 || (is_wanted && record.is_banned_by_start(failing, &member.id, node))
                 || record.holding_failure(failing, &member.id, node).is_some()

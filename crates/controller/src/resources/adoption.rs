@@ -37,7 +37,7 @@ impl Cluster {
     pub(crate) fn may_adopt_address(&self, address: &ResourceSpec, is_reconfigured: bool) -> bool {
         let is_added_in_maintenance = |record: &Record| {
             record.model.resource(&address.id).is_some_and(|(group, _)| {
-                (record.maintenance_of(&group.id).is_some() || self.config.graph.is_in_maintenance())
+                (record.maintenance_of(&group.id).is_some() || self.graph().is_in_maintenance())
                     && record.assignments.get(&group.id).is_none_or(|assignment| assignment.node == self.local)
             })
         };

@@ -13,6 +13,7 @@ use crate::agreement::message::{Known, Notice, PeerMessage};
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::resources::Resources;
+use crate::resources::merged::merged_words;
 use crate::{Output, Severity};
 use hearth_cib::{ATTRIBUTES_FROM, Record, ResourceState};
 use hearth_executor::LocalState;
@@ -34,7 +35,7 @@ const LONGEST: Duration = Duration::from_secs(600);
 /// Nor longer for attributes: a node that can have nothing agreed still has to stop its copy.
 const AGREED_WITHIN: Duration = Duration::from_secs(5);
 /// Answers that are kept for whoever asks again.
-const KEPT: usize = 64;
+const KEPT: usize = 256;
 
 /// One that others are to hear.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -262,6 +263,7 @@ impl Resources {
 
     /// Tells agents, and answers for them, where attributes are not waited for any more.
     fn go_on_with_held(&mut self, cluster: &Cluster, agreement: &mut Agreement, fx: &mut Effects, now: Timestamp) {
+        let mut due: VecDeque<Held> = VecDeque::new();
         for held in std::mem::take(&mut self.notices.held) {
             let waits = match held.is_told {
                 true => !self.attributes.are_agreed(cluster, now),
@@ -272,8 +274,19 @@ impl Resources {
             } else if held.is_told {
                 self.notices.answer(cluster, agreement, &held.from, &held.notice);
             } else {
-                self.hear(cluster, agreement, fx, &held.from, held.notice);
+                due.push_back(held);
             }
+        }
+        while let Some(first) = due.pop_front() {
+            // While the agent is busy, further notifications gather here.
+            if self.notices.here.iter().any(|(.., running)| running.of == first.notice.of) {
+                self.notices.held.push(first);
+                continue;
+            }
+            let (merged, rest) = due.into_iter().partition(|held| held.notice.can_merge_with(&first.notice));
+            due = rest;
+            let batch = [first].into_iter().chain::<VecDeque<Held>>(merged).map(|held| (held.from, held.notice));
+            self.hear(cluster, agreement, fx, batch.collect());
         }
     }
 
@@ -316,40 +329,37 @@ impl Resources {
         asked.missing = Some(missing);
         self.notices.asked[at] = asked;
         if own {
-            self.hear(cluster, agreement, fx, &cluster.local, notice);
+            self.notices.take_notice(now, &cluster.local, notice);
+            self.go_on_with_held(cluster, agreement, fx, now);
         }
         let Asked { missing, answers: (known, last_at), .. } = &self.notices.asked[at];
         missing.as_ref().is_some_and(BTreeMap::is_empty)
             && (cluster.known() >= *known || now >= *last_at + AGREED_WITHIN)
     }
 
-    /// The copy of this node is told, if it runs.
-    fn hear(
-        &mut self,
-        cluster: &Cluster,
-        agreement: &mut Agreement,
-        fx: &mut Effects,
-        from: &NodeName,
-        notice: Notice,
-    ) {
-        let is_known = self.notices.answered.contains(&(from.clone(), notice.run, notice.number));
+    /// Delivers notifications that can be merged to the local instance, if it is running. Each comes with its sender.
+    fn hear(&mut self, cluster: &Cluster, agreement: &mut Agreement, fx: &mut Effects, batch: Vec<(NodeName, Notice)>) {
+        let Some((_, notice)) = batch.first().cloned() else { return };
         match notice.operation.as_str() {
             "demote" if notice.is_done => drop(self.notices.demoted.insert(notice.of.clone(), notice.node.clone())),
             "promote" if notice.is_done => drop(self.notices.demoted.remove(&notice.of)),
             _ => {}
         }
         let id = ResourceId::from(copy_name(&notice.of, cluster.local.as_str()));
-        let spec = cluster.ledger.record().and_then(|record| record.spec(&id));
         let runs = matches!(self.executor.local_state(&id), LocalState::Started | LocalState::Failed);
-        let Some(spec) = spec.filter(|_| runs && !is_known) else {
-            return self.notices.answer(cluster, agreement, from, &notice);
+        let spec = cluster.ledger.record().and_then(|record| record.spec(&id)).filter(|_| runs);
+        let is_new = |(from, it): &(NodeName, Notice)| {
+            spec.is_some() && !self.notices.answered.contains(&(from.clone(), it.run, it.number))
         };
+        let (batch, done): (Vec<_>, Vec<_>) = batch.into_iter().partition(is_new);
+        done.iter().for_each(|(from, notice)| self.notices.answer(cluster, agreement, from, notice));
+        let Some(spec) = spec.filter(|_| !batch.is_empty()) else { return };
         let mut resource = ResourceSpec::clone(spec);
         let kind = if notice.is_done { "post" } else { "pre" };
-        resource.args.extend(notice.words.iter().cloned());
+        resource.args.extend(merged_words(&batch.iter().map(|(_, notice)| notice).collect::<Vec<_>>()));
         resource.args.push(format!("CRM_meta_notify_type={kind}"));
         resource.args.push(format!("CRM_meta_notify_operation={}", notice.operation));
-        let operations = cluster.config.graph.operations(spec);
+        let operations = cluster.graph().operations(spec);
         let settings = operations.and_then(|operations| operations.of(OpAction::Notify));
         let variables = operations.map(|operations| operations.variables(settings)).unwrap_or_default();
         let timeout = resource.timeouts.notify.or(settings.and_then(|settings| settings.timeout));
@@ -364,15 +374,13 @@ impl Resources {
             not_after: None,
             options: OpOptions { variables, ..OpOptions::default() },
         }));
-        self.notices.here.push((op, from.clone(), notice));
+        self.notices.here.extend(batch.into_iter().map(|(from, notice)| (op, from, notice)));
     }
 
     /// An operation ended. True if it was one that told an agent something.
     pub(crate) fn take_told(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp, result: &OpResult) -> bool {
-        let Some(at) = self.notices.here.iter().position(|(op, ..)| *op == result.id) else {
-            return result.id.0 > FIRST;
-        };
-        let (_, from, notice) = self.notices.here.remove(at);
+        let told: Vec<_> = self.notices.here.extract_if(.., |(op, ..)| *op == result.id).collect();
+        let Some((.., notice)) = told.first() else { return result.id.0 > FIRST };
         if let OpOutcome::Failed { message, .. } | OpOutcome::TimedOut { message } = &result.outcome {
             let when = if notice.is_done { "after" } else { "before" };
             let text = format!(
@@ -390,7 +398,8 @@ impl Resources {
                 text,
             );
         }
-        self.notices.held.push(Held { from, notice, is_told: true, since: now });
+        let held = |(_, from, notice)| Held { from, notice, is_told: true, since: now };
+        self.notices.held.extend(told.into_iter().map(held));
         true
     }
 }

@@ -3,6 +3,7 @@
 mod addresses;
 mod adoption;
 pub(crate) mod copies;
+mod merged;
 pub(crate) mod node_attributes;
 
 use crate::Severity;
@@ -50,6 +51,9 @@ pub(crate) struct Resources {
     /// Since when this node has had no quorum. Only kept for a cluster with resources.crm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     without_quorum_since: Option<Timestamp>,
+    /// When it last had none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    without_quorum_at: Option<Timestamp>,
 }
 
 /// For how many deadtimes a restart waits for other nodes while nothing can be agreed.
@@ -76,6 +80,7 @@ impl Resources {
             attributes: Told::default(),
             notices: Notices::default(),
             without_quorum_since: None,
+            without_quorum_at: None,
         }
     }
 }
@@ -212,32 +217,36 @@ impl Resources {
         }
     }
 
-    /// Returns the graph of this node's files as an input, unless the executor has it.
+    /// Returns the graph in force as an input, unless the executor has it.
     pub(crate) fn new_graph(&self, cluster: &Cluster) -> Option<ExecutorInput<'static>> {
-        let (graph, digest) = (&cluster.config.graph, cluster.digest.1);
+        let (graph, digest) = (cluster.graph(), cluster.graph_digest());
         (!self.executor.has_graph(graph, digest)).then(|| ExecutorInput::Graph { graph: graph.clone(), digest })
     }
 
     /// Returns this node's circumstances as an input, unless the executor has them.
     pub(crate) fn new_context(&self, cluster: &Cluster, awaits_files: bool) -> Option<ExecutorInput<'static>> {
         let is_releasing = cluster.shutdown.is_some() || cluster.ledger.record().is_none();
-        let context = Context { is_releasing, awaits_files, is_first_start: cluster.adoptions.is_under_way() };
+        let context = Context { is_releasing, awaits_files, is_adopting: cluster.adoptions.is_under_way() };
         (context != self.executor.context()).then_some(ExecutorInput::Context(context))
     }
 
     /// Returns the peers that a restart waits for as an input, unless the executor has them or needs none.
     pub(crate) fn new_peers(&mut self, cluster: &Cluster, now: Timestamp) -> Option<ExecutorInput<'static>> {
-        if cluster.config.graph.is_empty() {
+        if cluster.graph().is_empty() {
             return None;
         }
         self.without_quorum_since = (!cluster.has_quorum()).then(|| self.without_quorum_since.unwrap_or(now));
+        self.without_quorum_at = self.without_quorum_since.map(|_| now).or(self.without_quorum_at);
         let timeout = cluster.config.cluster.timing.deadtime * AGREEMENT_DEADTIMES;
+        let is_settled = self.without_quorum_at.is_none_or(|at| now.since(at) >= timeout);
         let can_agree = self.without_quorum_since.is_none_or(|since| now.since(since) < timeout);
         let responds = |name: &NodeName| can_agree && cluster.is_there(name) && !cluster.says_it_cannot_write(name);
         let incarnation = |name: &NodeName| {
-            // A node that only the others hear is known from the cluster state alone.
+            // A node that only the others hear is known from the cluster state alone. When a quorum has just returned,
+            // that state is from before the outage, so the node's present run is unknown.
             let heard = cluster.members.peer(name).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation);
-            heard.or_else(|| Some(cluster.ledger.record()?.nodes.get(name)?.incarnation))
+            let recorded = || Some(cluster.ledger.record()?.nodes.get(name)?.incarnation);
+            heard.or_else(|| if is_settled { recorded() } else { Some(Incarnation::default()) })
         };
         let peers =
             || cluster.others().filter(|name| responds(name)).filter_map(|name| Some((name, incarnation(name)?)));

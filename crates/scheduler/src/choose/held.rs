@@ -65,6 +65,9 @@ impl Planner<'_> {
 
     /// Only a node that goes gives up what it has.
     pub(super) fn give_to_nobody(&mut self, group: &GroupSpec, node: &NodeName, why: &str) -> (String, Option<String>) {
+        if let Some(later) = self.targets.get(&group.id).and_then(|target| self.stopping_dependent(target)) {
+            return (self.reason_of(group), Some(format!("{later} stops before it")));
+        }
         let reason = format!("{node} is shutting down, and it {why}, so no other node starts it");
         let entry = Entry::Unassign { group: group.id.clone(), reason: reason.clone() };
         let refused = self.act(entry, Cause::Leaving, &reason).err();

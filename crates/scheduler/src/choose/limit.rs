@@ -3,7 +3,7 @@
 use super::Planner;
 use crate::Cause;
 use crate::verdict::General;
-use crate::wanted::{Target, missing};
+use crate::wanted::{Target, has_limits, missing};
 use alloc::format;
 use alloc::string::String;
 use hearth_cib::Entry;
@@ -25,6 +25,15 @@ impl Planner<'_> {
 
     /// Returns how much of a group should be running.
     pub(super) fn extent(&self, group: &GroupSpec, target: &Target) -> Extent {
+        let extent = self.runnable_extent(group, target);
+        match self.delayed_start(group, target, self.included(group)).filter(|(from, _)| *from < extent.members) {
+            Some((from, why)) => Extent { members: if has_limits(&self.record) { from } else { 0 }, reason: Some(why) },
+            None => extent,
+        }
+    }
+
+    /// Returns the members that are enabled, are placed and have their predecessors.
+    fn runnable_extent(&self, group: &GroupSpec, target: &Target) -> Extent {
         let (members, lacking) = (target.members, missing(target, &self.targets, self.included(group)));
         if let Some(lacking) = lacking.filter(|lacking| lacking.from <= members && lacking.from < group.resources.len())
         {
@@ -76,7 +85,7 @@ impl Planner<'_> {
     ) -> Option<(String, Option<String>)> {
         let reason = self.disabled_reason(group.resources.first()?)?;
         let Some(node) = current else { return Some((reason.clone(), Some(reason))) };
-        let waits = self.targets.get(&group.id).is_some_and(|target| self.stops_first(target, 0).is_some());
+        let waits = self.targets.get(&group.id).is_some_and(|target| self.stop_wait(group, target, 0).is_some());
         if waits || !General::of(&self.record, self.view, node).can_act() {
             return None;
         }

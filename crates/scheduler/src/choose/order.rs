@@ -13,7 +13,7 @@ impl Planner<'_> {
         obstacle_by(&General::without_quarantine(&self.record, self.view, node), &self.record, self.view, group, node)
     }
 
-    fn is_managed(&self, group: &GroupSpec) -> bool {
+    pub(super) fn is_managed(&self, group: &GroupSpec) -> bool {
         unmanaged::management(&self.record, self.view, group) == Management::Managed
     }
 
@@ -52,6 +52,19 @@ impl Planner<'_> {
             .filter(|later| later.is_strict)
             .map(|later| &later.group)
             .find(|later| self.will_stop(later))
+    }
+
+    /// Returns a dependent that is going to stop. A shutdown waits for no other, or an unmanaged dependent would block it.
+    pub(super) fn stopping_dependent<'w>(&self, target: &'w Target) -> Option<&'w GroupId> {
+        let is_stopping = |later: &&Dependent| {
+            let Some(group) = self.record.model.group(&later.group) else { return false };
+            let leaves = |node: &NodeName| self.view.leaving.contains(node) && self.view.alive.contains(node);
+            let can_stop = !group.resources.iter().any(|member| {
+                self.record.active_nodes(&member.id).any(|node| self.record.is_blocked(&member.id, node))
+            });
+            can_stop && (self.is_active(group, later.from, leaves) || self.will_stop(&later.group))
+        };
+        target.before.iter().find(is_stopping).map(|later| &later.group)
     }
 
     /// Returns true if a group is active without a predecessor, and nothing keeps it from stopping.

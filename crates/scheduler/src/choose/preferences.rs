@@ -5,8 +5,9 @@
 use super::words::first_reason;
 use super::{Node, Planner, since};
 use crate::Cause;
-use crate::verdict::{General, Obstacle, obstacle_by};
+use crate::verdict::{General, Obstacle, check_results, obstacle_by};
 use crate::wanted::{Target, permitted_members};
+use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_placement::{Rank, Score};
@@ -53,13 +54,18 @@ impl Planner<'_> {
             node: Some(chosen.node.clone()),
             at: chosen.at,
             members: permitted_members(&self.record, group),
-            grounds: (Some(&chosen.node) != current).then(|| grounds(chosen, here, &candidates)),
+            grounds: (Some(&chosen.node) != current).then(|| match here {
+                Some(here) if self.passed_checks(group, &here.node) < self.passed_checks(group, &chosen.node) => {
+                    (Cause::Wished, format!("more of its checks passed on {} than on {}", chosen.node, here.node))
+                }
+                _ => grounds(chosen, here, &candidates),
+            }),
             ..Target::default()
         }
     }
 
-    /// Returns the candidates whose scores are compared. Obstacles, ping counts (R-MEM-9) and an operator's move each
-    /// outweigh every score, in this order.
+    /// Returns the candidates whose scores are compared. Obstacles, ping counts (R-MEM-9), an operator's move and preferred
+    /// checks each outweigh every score, in this order.
     fn eligible<'c>(&self, group: &GroupSpec, candidates: &'c [Candidate]) -> Vec<&'c Candidate> {
         let mut eligible: Vec<&Candidate> = candidates.iter().filter(|it| it.obstacle.is_none()).collect();
         let most = eligible.iter().map(|it| it.pings).max();
@@ -68,7 +74,16 @@ impl Planner<'_> {
         if let Some(request) = request.filter(|request| eligible.iter().any(|it| request.allows(&it.node))) {
             eligible.retain(|it| request.allows(&it.node));
         }
+        let most = eligible.iter().map(|it| self.passed_checks(group, &it.node)).max();
+        eligible.retain(|it| Some(self.passed_checks(group, &it.node)) == most);
         eligible
+    }
+
+    /// Returns the number of preferred checks that pass on a node. On the current owner, an unknown result counts as passed.
+    fn passed_checks(&self, group: &GroupSpec, node: &NodeName) -> usize {
+        let is_owner = || self.record.assignments.get(&group.id).is_some_and(|it| it.node == *node);
+        let results = check_results(&self.record, self.view, (group, node), false);
+        results.filter(|(_, result)| result.unwrap_or_else(is_owner)).count()
     }
 
     fn rank(&self, group: &GroupSpec, candidate: &Candidate, current: Option<&NodeName>) -> Rank {

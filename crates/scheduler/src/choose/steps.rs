@@ -56,7 +56,8 @@ impl Planner<'_> {
         let stays = target.node.as_ref() == Some(current) && (lacks.is_none() || has_limits(&self.record));
         let extent = stays.then(|| self.extent(group, target));
         let kept = extent.as_ref().map_or(0, |extent| extent.members);
-        let stops_first = self.stops_first(target, kept).filter(|_| !stays || kept < self.included(group));
+        let stops_first =
+            (!stays || kept < self.included(group)).then(|| self.stop_wait(group, target, kept)).flatten();
         let is_permitted_part = kept == permitted_members(&self.record, group);
         if let Some(Obstacle { leave: None, text, .. }) = &obstacle {
             // Silence proves nothing, so the group waits where it is. An operator can still stop and start its members.
@@ -66,8 +67,8 @@ impl Planner<'_> {
             }
             return (self.reason_of(group), Some(format!("{current} {text}")));
         }
-        if let Some(later) = stops_first {
-            return (self.reason_of(group), Some(format!("{} stops before it", later.group)));
+        if stops_first.is_some() {
+            return (self.reason_of(group), stops_first);
         }
         let stranded = |obstacle: &Obstacle| match group.is_copy() {
             true => since::hindered(current, &obstacle.text),
@@ -91,9 +92,10 @@ impl Planner<'_> {
                     Some(it) => Choice { node: node.clone(), cause, reason: since::hindered(current, &it.text) },
                     None => self.choice(group, target, node, cause),
                 };
-                return match target.is_live {
-                    true => self.move_live(group, current, choice),
-                    false => self.move_away(group, current, choice),
+                return match target.is_live.then(|| self.delayed_start(group, target, 0)) {
+                    Some(Some((_, why))) => (self.reason_of(group), Some(why)),
+                    Some(None) => self.move_live(group, current, choice),
+                    None => self.move_away(group, current, choice),
                 };
             }
             (_, Some(reason), _) => (Cause::Wished, reason),
@@ -103,6 +105,12 @@ impl Planner<'_> {
         let entry = Entry::Unassign { group: group.id.clone(), reason: reason.clone() };
         let refused = self.act(entry, cause, &reason).err();
         (reason.clone(), Some(refused.unwrap_or(reason)))
+    }
+
+    /// Returns what must happen before a group may stop all but its first `kept` members.
+    pub(super) fn stop_wait(&self, group: &GroupSpec, target: &Target, kept: usize) -> Option<String> {
+        let dependent = self.stops_first(target, kept).map(|later| format!("{} stops before it", later.group));
+        dependent.or_else(|| self.delayed_stop(group, kept))
     }
 
     /// Returns why a group goes to `node`. `cause` applies if the scores alone have decided.
@@ -146,8 +154,12 @@ impl Planner<'_> {
         if let Some(member) = group.resources.iter().find(|member| self.record.flag(&member.id, current).is_some()) {
             return (reason, Some(format!("{} is being stopped on {current}", member.id)));
         }
-        if let Some(instance) = self.targets.get(&group.id).and_then(|target| self.starting_instance(target)) {
+        let target = self.targets.get(&group.id);
+        if let Some(instance) = target.and_then(|target| self.starting_instance(target)) {
             return (reason, Some(format!("{instance} is still starting")));
+        }
+        if let Some((_, why)) = target.and_then(|target| self.delayed_start(group, target, 0)) {
+            return (reason, Some(why));
         }
         let refused = self.assign(group, choice).err();
         (reason, refused)

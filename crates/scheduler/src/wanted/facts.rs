@@ -23,11 +23,18 @@ pub(crate) struct Groups<'a> {
 
 /// Units that are placed under other conditions than the rest, by their indices in the model.
 #[derive(Clone, Default)]
-struct Exceptions {
+pub(super) struct Exceptions {
     /// These may start on quarantined nodes.
     unquarantined: Vec<usize>,
     /// These may run only where an operator has moved them.
     confined: Vec<usize>,
+    /// These must leave a node, because a unit that follows them has failed there.
+    pub(super) evicted: Vec<(usize, usize)>,
+}
+
+/// Returns the number of instances and promoted roles in a place.
+pub(super) fn running(place: &Place) -> usize {
+    place.members.iter().sum::<usize>() + place.promoted.len()
 }
 
 impl<'a> Groups<'a> {
@@ -101,6 +108,7 @@ impl<'a> Groups<'a> {
                 places = self.present(&exceptions).place();
             }
         }
+        let places = self.follow_failed(&mut exceptions, places);
         exceptions.confined = units().map(|(at, _)| at).filter(|at| self.defies_move(*at, &places)).collect();
         let confined = self.confine(exceptions, &places);
         (present, confined.unwrap_or(places))
@@ -113,15 +121,18 @@ impl<'a> Groups<'a> {
             let count = exceptions.confined.len();
             exceptions.confined.retain(|unit| !places[*unit].nodes.is_empty());
             if exceptions.confined.len() == count {
-                let running = |place: &Place| place.members.iter().sum::<usize>() + place.promoted.len();
-                let is_harmed = |unit: usize| {
-                    running(&places[unit]) < running(&before[unit])
-                        || (self.defies_move(unit, &places) && !self.defies_move(unit, before))
-                };
-                return (!(0..places.len()).any(is_harmed)).then_some(places);
+                return self.harms_nothing(before, &places).then_some(places);
             }
         }
         None
+    }
+
+    /// Returns true if another placement stops nothing, and undoes no move by an operator.
+    pub(super) fn harms_nothing(&self, before: &[Place], after: &[Place]) -> bool {
+        (0..after.len()).all(|unit| {
+            running(&after[unit]) >= running(&before[unit])
+                && (!self.defies_move(unit, after) || self.defies_move(unit, before))
+        })
     }
 
     /// Returns true if a unit is placed elsewhere than where an operator has moved it.
@@ -187,7 +198,7 @@ impl<'a> Groups<'a> {
     }
 
     /// Returns all facts for a placement.
-    fn present(&self, exceptions: &Exceptions) -> Present<'a> {
+    pub(super) fn present(&self, exceptions: &Exceptions) -> Present<'a> {
         let (record, mut present) = (self.record, self.running());
         let is_held = |id: &GroupId| {
             record.model.group(id).is_some_and(|it| management(record, self.view, it) != Management::Managed)
@@ -200,6 +211,10 @@ impl<'a> Groups<'a> {
         self.open_nodes(&exceptions.unquarantined, &mut present);
         self.close_failed(&mut present);
         self.ask(&mut present);
+        exceptions
+            .evicted
+            .iter()
+            .for_each(|(unit, at)| present.close(&self.model.units[*unit].members[0].id.text, *at));
         for unit in exceptions.confined.iter().map(|at| &self.model.units[*at]) {
             let is_barred = |name: &NodeName| self.move_of(unit).is_some_and(|placement| !placement.allows(name));
             let barred = record.node_order.iter().enumerate().filter(|(_, name)| is_barred(name));

@@ -1,11 +1,60 @@
 //! Tells the scoring engine where resources cannot run because of failures.
 
-use super::facts::Groups;
-use alloc::collections::BTreeMap;
-use hearth_placement::{Present, Score};
+use super::facts::{Exceptions, Groups, running};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec;
+use alloc::vec::Vec;
+use hearth_placement::{Constraint, Place, Present, Score};
 use hearth_types::{FailureScope, NodeName, OnFail, OpAction, plain_name};
 
 impl Groups<'_> {
+    /// Moves the units that a failed unit is colocated with, if more of it can run elsewhere and nothing else is harmed.
+    ///
+    /// The scores do that by themselves, except that Pacemaker's rules pass nothing on through a group in the middle of a chain.
+    pub(super) fn follow_failed(&self, exceptions: &mut Exceptions, mut places: Vec<Place>) -> Vec<Place> {
+        let failed: BTreeSet<&str> = self.record.failures.keys().map(|(id, ..)| id.as_str()).collect();
+        for (index, unit) in self.model.units.iter().enumerate().filter(|_| !failed.is_empty()) {
+            let has_failed = unit.members.iter().any(|member| failed.contains(member.id.text.as_str()));
+            if !has_failed || running(&places[index]) >= unit.running(&self.model.defaults).len() {
+                continue;
+            }
+            let leaders = self.leaders(index).into_iter();
+            let evicted: Vec<_> = leaders.filter_map(|leader| Some((leader, *places[leader].nodes.first()?))).collect();
+            if evicted.is_empty() {
+                continue;
+            }
+            let mut trial = exceptions.clone();
+            trial.evicted.extend(evicted);
+            let moved = self.present(&trial).place();
+            if running(&moved[index]) > running(&places[index]) && self.harms_nothing(&places, &moved) {
+                (*exceptions, places) = (trial, moved);
+            }
+        }
+        places
+    }
+
+    /// Returns the units other than clones that a unit must run with, directly or through others.
+    fn leaders(&self, follower: usize) -> BTreeSet<usize> {
+        let units = self.model.units.iter().enumerate().filter(|(_, unit)| unit.clone.is_none());
+        let indices: BTreeMap<&str, usize> =
+            units.flat_map(|(index, unit)| unit.names().map(move |name| (name.text.as_str(), index))).collect();
+        let mut direct: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+        for constraint in &self.model.constraints {
+            let Constraint::Together(together) = constraint else { continue };
+            together.pairs(|pair| {
+                let ends = indices.get(pair.follower.text.as_str()).zip(indices.get(pair.leader.text.as_str()));
+                if let Some((follower, leader)) = ends.filter(|_| together.score == Score::MUST) {
+                    direct.entry(*follower).or_default().push(*leader);
+                }
+            });
+        }
+        let (mut found, mut open) = (BTreeSet::new(), vec![follower]);
+        while let Some(unit) = open.pop() {
+            open.extend(direct.get(&unit).into_iter().flatten().filter(|leader| found.insert(**leader)));
+        }
+        found
+    }
+
     /// Covers the failures on a node, and the resources for which it has no carrier.
     pub(super) fn close_failed(&self, present: &mut Present<'_>) {
         let view = self.view;

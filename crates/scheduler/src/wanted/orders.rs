@@ -4,6 +4,7 @@ use super::facts::Groups;
 use super::{ALL, After, Dependent, Target, Targets, has_limits};
 use alloc::vec;
 use alloc::vec::Vec;
+use hearth_graph::{Action, Edge, Strength};
 use hearth_placement::{Before, Present};
 use hearth_types::{GroupId, NodeName, copy_name, plain_name};
 
@@ -105,6 +106,25 @@ impl Groups<'_> {
         placed.into_iter().take(min).map(|(_, id)| id.clone()).collect()
     }
 
+    /// Returns the instance on `node` if no other one can serve `then`, because the two are colocated or interleaved. The placement
+    /// may have put `then` there although that instance cannot run.
+    fn required_instance<'g>(
+        &self,
+        before: &Before,
+        then: &GroupId,
+        node: &NodeName,
+        firsts: &'g [GroupId],
+    ) -> Option<&'g GroupId> {
+        let unit = &self.model.units[before.first];
+        let edges = self.view.graph.edges(self.record.model.group(then)?.resources.get(before.then_member)?)?;
+        let is_tied = |edge: &Edge| {
+            (edge.action, edge.strength, edge.same_node) == (Action::Start, Strength::Mandatory, true)
+                && unit.members.iter().any(|member| member.id.text == edge.other.resource)
+        };
+        let id = edges.start.iter().any(is_tied).then(|| copy_name(&unit.id().text, node.as_str()))?;
+        firsts.iter().find(|first| first.as_str() == id)
+    }
+
     fn add_start_order(&self, before: &Before, targets: &mut Targets) {
         let Before { is_strict, and_back, choice, .. } = *before;
         let firsts = self.all(&self.model.units[before.first], before.first_promoted);
@@ -115,10 +135,12 @@ impl Groups<'_> {
             // If there is an instance on its own node, that is the one it needs.
             let beside =
                 |group: &&GroupId| node.is_some() && targets.get(*group).is_some_and(|target| target.node == node);
-            let local = firsts.iter().find(beside);
+            let required = || self.required_instance(before, &then, node.as_ref()?, &firsts);
+            let local = firsts.iter().find(beside).or_else(required);
             let awaited = local.map_or(&firsts[..], core::slice::from_ref);
             // A dependent that was there before that instance is served by the others, and is not stopped while it starts.
-            let came_first = local.is_some_and(|local| firsts.len() > 1 && self.is_assigned_before(&then, local));
+            let came_first =
+                local.filter(beside).is_some_and(|it| firsts.len() > 1 && self.is_assigned_before(&then, it));
             let serving = if came_first { &firsts[..] } else { awaited };
             let any: Vec<_> =
                 serving.iter().map(|first| (first.clone(), self.needed_members(first, before.first_member))).collect();

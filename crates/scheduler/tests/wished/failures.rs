@@ -101,3 +101,18 @@ fn a_clone_wants_as_many_instances_as_it_could_have_without_faults() {
     story.tell("node standby c");
     assert_eq!(demands(&mut story), [wanted, spare, spare]);
 }
+
+/// Harm: a member stays down after a failed start, although it could run if its colocated groups moved.
+#[test]
+fn a_failed_member_moves_a_chain_of_colocated_groups() {
+    let primitives = ["base", "m1", "m2", "t1", "t2"].map(|name| format!("primitive {name} Dummy\n")).concat();
+    let mut story = cluster(&format!(
+        "{primitives}group middle m1 m2\ngroup tail t1 t2\nlocation l base 100: a\n\
+         colocation c inf: middle base\ncolocation d inf: tail middle"
+    ));
+    rest(&mut story);
+    story.tell("report a t2 start-failed");
+    rest(&mut story);
+    assert_eq!(["base", "middle", "tail"].map(|group| at(&story, group)), ["b"; 3]);
+    assert!(story.record.is_started(&"t2".into(), &"b".into()));
+}

@@ -5,6 +5,7 @@ mod story;
 
 mod failures;
 mod overrides;
+mod sequences;
 
 use hearth_cib::{AttributeChange, Entry, Holder, ResourceState};
 use hearth_placement::{Model, Rules};

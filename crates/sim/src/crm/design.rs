@@ -4,7 +4,7 @@ use super::service::{Params, RELOADING_AGENT, RESTARTING_AGENT};
 use crate::Mutant;
 use crate::layout::name as node_name;
 
-/// A configuration. Constraints only point from later units to earlier ones, so they form no cycle.
+/// A configuration. Colocations and start orders only point from later units to earlier ones, so they form no cycle.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Design {
     /// The number of nodes.
@@ -130,6 +130,19 @@ pub enum Constraint {
     Colocation(String, Score, Target),
     /// The predecessor, the kind and the dependent.
     Order(Target, OrderKind, Target),
+    /// An order between an action of the first unit and the opposite action of the second.
+    Sequence(String, Sequence, String),
+}
+
+/// The properties of an order between a stop and a start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sequence {
+    /// True for `first:stop then:start`, false for `first:start then:stop`.
+    pub stops_first: bool,
+    /// `kind=Mandatory`; otherwise it is optional.
+    pub is_mandatory: bool,
+    /// `symmetrical`.
+    pub is_symmetrical: bool,
 }
 
 impl Constraint {
@@ -139,6 +152,7 @@ impl Constraint {
             Constraint::Location(unit, _, node) => format!("{unit}-on-{}", node_name(*node)),
             Constraint::Colocation(unit, _, with) => format!("{unit}-with-{}", with.unit),
             Constraint::Order(first, _, then) => format!("{}-then-{}", first.unit, then.unit),
+            Constraint::Sequence(first, _, then) => format!("{first}-before-{then}"),
         }
     }
 
@@ -148,6 +162,7 @@ impl Constraint {
             Constraint::Location(unit, ..) => [unit, unit],
             Constraint::Colocation(unit, _, with) => [unit, &with.unit],
             Constraint::Order(first, _, then) => [&first.unit, &then.unit],
+            Constraint::Sequence(first, _, then) => [first, then],
         }
     }
 
@@ -175,6 +190,11 @@ impl Constraint {
                 let word = if *kind == OrderKind::Optional { "Optional" } else { "Mandatory" };
                 let symmetry = if *kind == OrderKind::StartOnly { " symmetrical=false" } else { "" };
                 format!("order {id} {word}: {} {}{symmetry}", action(first), action(then))
+            }
+            Constraint::Sequence(first, Sequence { stops_first, is_mandatory, is_symmetrical }, then) => {
+                let word = if *is_mandatory { "Mandatory" } else { "Optional" };
+                let (one, other) = if *stops_first { ("stop", "start") } else { ("start", "stop") };
+                format!("order {id} {word}: {first}:{one} {then}:{other} symmetrical={is_symmetrical}")
             }
         }
     }
@@ -292,7 +312,9 @@ impl Design {
     pub(super) fn misread(&self, mutant: Option<Mutant>) -> Design {
         let mut design = self.clone();
         match mutant {
-            Some(Mutant::IgnoresOrders) => design.constraints.retain(|it| !matches!(it, Constraint::Order(..))),
+            Some(Mutant::IgnoresOrders) => {
+                design.constraints.retain(|it| !matches!(it, Constraint::Order(..) | Constraint::Sequence(..)))
+            }
             Some(Mutant::IgnoresLocations) => design.constraints.retain(|it| !matches!(it, Constraint::Location(..))),
             Some(Mutant::IgnoresColocations) => {
                 design.constraints.retain(|it| !matches!(it, Constraint::Colocation(..)));

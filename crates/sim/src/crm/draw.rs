@@ -1,6 +1,6 @@
 //! Draws a configuration and its events from a seed.
 
-use super::design::{Cloning, Constraint, Design, OrderKind, Primitive, Role, Score, Target, Unit};
+use super::design::{Cloning, Constraint, Design, OrderKind, Primitive, Role, Score, Sequence, Target, Unit};
 use super::event::{Edit, Episode, Event, Flag, Outage};
 use super::play::Plan;
 use crate::Rng;
@@ -19,7 +19,8 @@ pub fn draw(seed: u64, nodes: Option<usize>) -> Plan {
     for _ in 0..2 + generator.rng.index(4) {
         generator.new_unit().iter().for_each(|edit| generator.design.apply(edit));
     }
-    let design = generator.design.clone();
+    let mut design = generator.design.clone();
+    add_sequences(&mut design, &mut Rng::new(seed, "sequences"));
     while generator.episodes.len() < 8 {
         generator.incident(true);
     }
@@ -31,6 +32,18 @@ pub fn draw(seed: u64, nodes: Option<usize>) -> Plan {
         loads: rng.chance(700),
         driver_monitors: rng.chance(500),
         uses_overrides: rng.chance(500),
+    }
+}
+
+/// Adds orders between stops and starts. They may point in any direction, so their waits may form a cycle.
+fn add_sequences(design: &mut Design, rng: &mut Rng) {
+    for _ in 0..*rng.pick(&[0, 0, 1, 1, 2, 3]) {
+        let (first, then) = (rng.pick(&design.units).name.clone(), rng.pick(&design.units).name.clone());
+        let sequence =
+            Sequence { stops_first: rng.chance(600), is_mandatory: rng.chance(500), is_symmetrical: rng.chance(400) };
+        if first != then {
+            design.apply(&Edit::AddConstraint(Constraint::Sequence(first, sequence, then)));
+        }
     }
 }
 

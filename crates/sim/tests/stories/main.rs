@@ -13,6 +13,7 @@ mod seeds;
 mod table;
 
 mod absent;
+mod agreed_graph;
 mod alone;
 mod claims;
 mod clock;

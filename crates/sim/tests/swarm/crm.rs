@@ -74,7 +74,7 @@ const MUTANTS: [(Mutant, &[Kind]); 13] = [
     (Mutant::StopLies, &[Kind::RunsTwice]),
     (Mutant::PromotesTooMany, &[Kind::TooManyPromoted]),
     (Mutant::StartsTwice, &[Kind::OverlappingActions]),
-    (Mutant::IgnoresOrders, &[Kind::EarlyStart, Kind::EarlyStop, Kind::NotRestarted]),
+    (Mutant::IgnoresOrders, &[Kind::EarlyStart, Kind::EarlyStop, Kind::OutOfSequence, Kind::NotRestarted]),
     (Mutant::RestartsForMeta, &[Kind::NeedlessStop]),
     (Mutant::IgnoresManagement, &[Kind::UnmanagedTouched]),
     (Mutant::MonitorsFail, &[Kind::Restless]),

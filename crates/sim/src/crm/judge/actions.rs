@@ -10,7 +10,7 @@ use std::time::Duration;
 /// The longest time from a daemon's decision to its action. The action may wait for a write to disk.
 const LOCAL_DELAY: Duration = ms(50);
 /// The longest time from a failed monitor until the other nodes know about it.
-const REMOTE_DELAY: Duration = ms(250);
+pub(super) const REMOTE_DELAY: Duration = ms(250);
 /// The longest time from an edit until every node uses it.
 const EDIT_DELAY: Duration = ms(1000);
 
@@ -29,7 +29,8 @@ impl Judge {
             Action::Stop => [self.check_stop(instance, &what), self.check_optional_stop(instance, &what)],
             Action::Reload => [None, None],
         };
-        self.violations.extend(found.into_iter().flatten());
+        let sequence = self.check_sequences(instance, action, &what);
+        self.violations.extend(found.into_iter().chain([sequence]).flatten());
     }
 
     pub(super) fn check_monitor(&mut self, instance: &Instance) {

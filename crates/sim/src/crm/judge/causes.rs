@@ -40,6 +40,8 @@ pub(super) struct Activity {
     pub failed: BTreeSet<Instance>,
     pub stops: Vec<Stop>,
     starts: Vec<(Timestamp, Instance)>,
+    /// The starts that have succeeded, with the time of their end.
+    pub completed: Vec<(Timestamp, Instance)>,
     events: usize,
     mobility: Mobility,
 }
@@ -169,7 +171,10 @@ impl Judge {
         let promotion = starts.iter().find(|(promoted_at, it)| it == instance && promoted_at < at);
         let Some((promoted_at, _)) = promotion.filter(|_| instance.role == Role::Promoted) else { return false };
         let takes_over = |(started_at, it): &(Timestamp, Instance)| {
-            let was_starting = it.name == instance.name && it.role == Role::Started && started_at <= promoted_at;
+            let has_ended =
+                |(at, other): &(Timestamp, Instance)| other == it && (started_at..promoted_at).contains(&at);
+            let had_begun = it.name == instance.name && it.role == Role::Started && started_at <= promoted_at;
+            let was_starting = had_begun && !self.activity.completed.iter().any(has_ended);
             was_starting && it.node != instance.node && self.is_up(&it.name, Role::Promoted, it.node)
         };
         // A second event or a failure changes the scores, and with them the best instance.

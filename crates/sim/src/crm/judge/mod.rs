@@ -7,6 +7,7 @@ mod actions;
 mod causes;
 mod edges;
 mod rest;
+mod sequences;
 mod status;
 
 use super::design::{Design, OrderKind, Role};
@@ -37,6 +38,8 @@ pub enum Kind {
     EarlyStart,
     /// A stop or demotion preceded the stop of a dependent.
     EarlyStop,
+    /// An action began during another that it is ordered after.
+    OutOfSequence,
     /// A dependent kept running although its mandatory predecessor was stopped or restarted.
     NotRestarted,
     /// A stop, demotion or fencing had no cause.
@@ -113,6 +116,8 @@ enum Phase {
 #[derive(Clone, Debug)]
 struct State {
     phase: Phase,
+    /// When its last start or stop began.
+    since: Timestamp,
     params: Option<Params>,
     /// The mandatory edges whose predecessor went down under it.
     broken_edges: Vec<Edge>,
@@ -274,13 +279,14 @@ impl Judge {
             Action::Start => {
                 self.record_start(instance);
                 let broken_edges = self.edges_without_predecessor(instance);
-                let state = State { phase: Phase::Starting, params: None, broken_edges, must_restart: false };
+                let state =
+                    State { phase: Phase::Starting, since: self.now, params: None, broken_edges, must_restart: false };
                 self.states.insert(instance.clone(), state);
             }
             Action::Stop => {
                 self.record_stop(instance);
                 if let Some(state) = self.states.get_mut(instance).filter(|state| state.is_active()) {
-                    state.phase = Phase::Stopping;
+                    (state.phase, state.since) = (Phase::Stopping, self.now);
                     self.break_edges(instance);
                 }
             }
@@ -299,6 +305,7 @@ impl Judge {
             (Action::Start, Ending::Succeeded(params), Some(state)) => {
                 state.params = Some(params);
                 state.phase = Phase::Up;
+                self.activity.completed.push((self.now, instance.clone()));
                 if !is_own {
                     self.activity.failed.insert(instance.clone());
                 }

@@ -1,0 +1,60 @@
+//! The resource graph in force: the agreed one, or before wire version 6 that of this node's files.
+
+use super::Cluster;
+use hearth_cib::{Entry, OVERRIDES_FROM, Record};
+use hearth_config::Rules;
+use hearth_graph::{AgreedGraph, Graph};
+use hearth_types::FailurePolicy;
+
+impl Cluster {
+    fn agreed_graph(&self) -> Option<&AgreedGraph> {
+        self.ledger.record()?.graph.as_ref()
+    }
+
+    /// Returns the placement constraints.
+    pub(crate) fn rules(&self) -> &Rules {
+        self.agreed_graph().map_or(&self.config.rules, AgreedGraph::rules)
+    }
+
+    /// Returns the order edges, management modes and operations.
+    pub(crate) fn graph(&self) -> &Graph {
+        self.agreed_graph().map_or(&self.config.graph, AgreedGraph::graph)
+    }
+
+    /// Returns the digest of the configuration that [`Cluster::graph`] belongs to.
+    pub(crate) fn graph_digest(&self) -> u64 {
+        self.ledger.record().filter(|record| record.graph.is_some()).map_or(self.digest.1, |record| record.digest)
+    }
+
+    /// Returns the failure policy. The lines of ha.cf are always those of this node.
+    pub(crate) fn failing(&self) -> FailurePolicy {
+        self.failing_by(self.agreed_graph())
+    }
+
+    fn failing_by(&self, agreed: Option<&AgreedGraph>) -> FailurePolicy {
+        let local = &self.config.failing;
+        agreed.map_or_else(|| local.clone(), |agreed| local.with_configured(&agreed.source().failing))
+    }
+
+    /// Returns the same three as they will be once the entries that this DC has proposed are decided.
+    pub(crate) fn planning_inputs(&self) -> (&Rules, &Graph, FailurePolicy) {
+        match self.pending_record.as_ref().or(self.ledger.record()).and_then(|record| record.graph.as_ref()) {
+            Some(agreed) => (agreed.rules(), agreed.graph(), self.failing_by(Some(agreed))),
+            None => (&self.config.rules, &self.config.graph, self.failing_by(None)),
+        }
+    }
+
+    /// Returns the entry that stores this node's graph, if it has one and the cluster state can hold it.
+    pub(crate) fn graph_entry(&self, record: &Record) -> Option<Entry> {
+        let source = &self.config.source;
+        let entry = || Entry::Graph { digest: self.digest.1, source: source.clone() };
+        (record.wire_version >= OVERRIDES_FROM && !source.is_empty()).then(entry)
+    }
+
+    /// Returns that entry if the cluster runs this node's resources, but has no graph yet or one with other fence devices.
+    pub(crate) fn missing_graph(&self, record: &Record) -> Option<Entry> {
+        let is_current = |agreed: &AgreedGraph| agreed.source().devices == self.config.source.devices;
+        let is_missing = record.digest == self.digest.1 && !record.graph.as_ref().is_some_and(is_current);
+        is_missing.then(|| self.graph_entry(record)).flatten()
+    }
+}

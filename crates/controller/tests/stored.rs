@@ -1,0 +1,17 @@
+//! Stored samples of messages and notes.
+
+use hearth_controller::Controller;
+
+/// Harm: a later release does not understand a node that is adopting, and stops what that node has found.
+#[test]
+fn the_stored_message_of_an_adopting_node_is_understood() {
+    assert!(Controller::understands(b"\xa1\x68Adopting\xf5"));
+}
+
+/// Harm: after an upgrade the daemon forgets a failed start, and retries what `on-fail=block` forbids.
+#[test]
+fn the_stored_note_of_a_failed_start_is_read() {
+    let stored = r#"{"is_start":true,"code":1,"message":"no such volume"}"#;
+    let failure = hearth_executor::OpenFailure { is_start: true, code: Some(1), message: "no such volume".into() };
+    assert_eq!(serde_json::from_str::<hearth_executor::OpenFailure>(stored).unwrap(), failure);
+}

@@ -1,0 +1,211 @@
+//! Orders between a stop and a start, `kind=Serialize`, and the wait for room on a node.
+//!
+//! None of these affects the placement. They only delay an entry until other pending actions have completed.
+
+use super::Planner;
+use crate::verdict::General;
+use crate::wanted::{ALL, Target, missing};
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use hearth_cib::{Outlook, ResourceState};
+use hearth_graph::{Action, Edge, Graph, Strength, Vertex};
+use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec};
+
+/// An instance that the plan is going to start or stop.
+struct Pending<'a> {
+    group: &'a GroupSpec,
+    spec: &'a ResourceSpec,
+    node: &'a NodeName,
+}
+
+impl Pending<'_> {
+    fn reason(&self, action: Action) -> String {
+        let verb = if action == Action::Start { "start" } else { "stop" };
+        format!("{} must {verb} on {} first", self.spec.id, self.node)
+    }
+}
+
+/// Returns true if this module may delay an action of a group.
+pub(crate) fn is_sequenced(graph: &Graph, group: &GroupSpec) -> bool {
+    group.resources.iter().any(|member| {
+        let edges = |action| edges_before(graph, member, action).next().is_some();
+        edges(Action::Start) || edges(Action::Stop) || graph.uses_capacity(member)
+    })
+}
+
+/// Returns the edges of an action that are not between two starts or between two stops, and those of `kind=Serialize`.
+fn edges_before<'a>(
+    graph: &'a Graph,
+    member: &ResourceSpec,
+    action: Action,
+) -> impl Iterator<Item = &'a Edge> + use<'a> {
+    let all = graph.edges(member).into_iter().flat_map(move |edges| edges.before(action));
+    all.filter(move |edge| edge.action != action || edge.strength == Strength::Exclusive)
+}
+
+impl Planner<'_> {
+    /// Returns the first member from position `from` on that may not start on its target node yet, with the reason.
+    pub(super) fn delayed_start(&self, group: &GroupSpec, target: &Target, from: usize) -> Option<(usize, String)> {
+        let (graph, node) = (&self.view.graph, target.node.as_ref()?);
+        let mut members = group.resources.iter().enumerate().take(target.members).skip(from);
+        members.find_map(|(position, member)| {
+            let for_edge = |edge: &Edge| match edge.strength {
+                Strength::Exclusive => self.overlap(group, edge),
+                _ => {
+                    let is_binding = edge.strength == Strength::Mandatory;
+                    let stops = self.pending(&edge.other, Action::Stop).into_iter();
+                    let mut stops = stops.filter(|stop| !edge.same_node || stop.node == node);
+                    stops.find(|stop| self.may_await_stop(group, stop, is_binding)).map(|it| it.reason(Action::Stop))
+                }
+            };
+            let for_room = || {
+                let mut stops = self.freeing_capacity(member, node);
+                stops.find(|stop| self.may_await_stop(group, stop, false)).map(|stop| stop.reason(Action::Stop))
+            };
+            Some((position, edges_before(graph, member, Action::Start).find_map(for_edge).or_else(for_room)?))
+        })
+    }
+
+    /// Returns why the members of a group from position `kept` on may not stop yet.
+    pub(super) fn delayed_stop(&self, group: &GroupSpec, kept: usize) -> Option<String> {
+        let members = group.resources.iter().take(self.included(group)).skip(kept);
+        members.flat_map(|member| edges_before(&self.view.graph, member, Action::Stop)).find_map(|edge| {
+            if edge.strength == Strength::Exclusive {
+                return self.overlap(group, edge);
+            }
+            let reason = self.pending(&edge.other, Action::Start).first()?.reason(Action::Start);
+            self.can_complete_before(group, &edge.other, Action::Start).then_some(reason)
+        })
+    }
+
+    /// Returns the action in progress with which an action of `group` would overlap.
+    fn overlap(&self, group: &GroupSpec, edge: &Edge) -> Option<String> {
+        [Action::Stop, Action::Start].into_iter().find_map(|action| {
+            let is_issued = |it: &Pending<'_>| {
+                it.group.id != group.id
+                    && self.record.outlook(&it.spec.id, it.node).is_none()
+                    && self.record.expects(action, &it.spec.id, it.node)
+            };
+            let reason = self.pending(&edge.other, action).into_iter().find(is_issued)?.reason(action);
+            self.can_complete_before(group, &edge.other, action).then_some(reason)
+        })
+    }
+
+    /// Returns the instances of a vertex for which the plan has an action that has not completed.
+    fn pending<'a>(&'a self, vertex: &'a Vertex, action: Action) -> Vec<Pending<'a>> {
+        let mut found = Vec::new();
+        for (group, position) in self.record.model.instances(vertex) {
+            let spec = &group.resources[position];
+            let pending = |node| Pending { group, spec, node };
+            match action {
+                Action::Start => {
+                    let target = self.targets.get(&group.id).filter(|it| (it.up..it.members).contains(&position));
+                    found.extend(target.and_then(|target| target.node.as_ref()).map(pending));
+                }
+                Action::Stop => {
+                    let nodes = self.record.active_nodes(&spec.id);
+                    found.extend(nodes.filter(|node| self.must_stop(group, position, node)).map(pending));
+                }
+            }
+        }
+        found
+    }
+
+    /// Returns true if a member that may be active on a node should not stay there.
+    fn must_stop(&self, group: &GroupSpec, position: usize, node: &NodeName) -> bool {
+        let leaves = |target: &Target| {
+            let served = missing(target, &self.targets, ALL).map_or(ALL, |missing| missing.from);
+            target.node.as_ref() != Some(node) || position >= target.members.min(served)
+        };
+        self.record.wants(&group.resources[position].id, node).is_none()
+            || self.targets.get(&group.id).is_some_and(leaves)
+    }
+
+    /// Returns the stops on a node that may be needed to make room for `member`.
+    fn freeing_capacity<'a>(
+        &'a self,
+        member: &'a ResourceSpec,
+        node: &'a NodeName,
+    ) -> impl Iterator<Item = Pending<'a>> {
+        let graph = &self.view.graph;
+        let active = graph.uses_capacity(member).then(|| self.record.active_on(node)).into_iter().flatten();
+        active.filter(|id| **id != member.id).filter_map(move |id| {
+            let (index, position) = self.record.model.place(id)?;
+            let group = &self.record.model.groups[index];
+            let spec = &group.resources[position];
+            (self.must_stop(group, position, node) && graph.uses_capacity(spec)).then_some(Pending {
+                group,
+                spec,
+                node,
+            })
+        })
+    }
+
+    /// Returns true if the start of `group` should wait for a stop. A binding order also waits for one that is stuck, or that is on
+    /// a lost node.
+    fn may_await_stop(&self, group: &GroupSpec, stop: &Pending<'_>, is_binding: bool) -> bool {
+        let is_issued = self.record.wants(&stop.spec.id, stop.node).is_none();
+        let stays = || self.obstacle_in_place(stop.group, stop.node).is_some_and(|it| it.leave.is_none());
+        if stop.group.id == group.id || !self.is_managed(stop.group) || (!is_issued && stays()) {
+            return false;
+        }
+        let vertex = Vertex::of(stop.spec);
+        let migrates = |group: &GroupSpec| self.targets.get(&group.id).is_some_and(|target| target.is_live);
+        if !is_issued && migrates(group) {
+            // A migration is a start and a stop in one. Of several that wait for each other, the first in the file begins.
+            let position = |group: &GroupSpec| self.record.model.position(&group.id);
+            let all = self.prerequisites(&vertex, Action::Stop);
+            let mut groups = all.iter().flat_map(|(vertex, _)| self.record.model.instances(vertex));
+            if groups.any(|(other, _)| migrates(other) && position(other) >= position(group)) {
+                return false;
+            }
+        }
+        is_binding || self.prerequisites(&vertex, Action::Stop).iter().all(|(it, action)| self.can_act(it, *action))
+    }
+
+    fn prerequisites(&self, vertex: &Vertex, action: Action) -> Vec<(Vertex, Action)> {
+        self.view.graph.prerequisites(vertex, action, |vertex, action| !self.pending(vertex, action).is_empty())
+    }
+
+    /// Returns true if an action will complete while `group` keeps running. Waiting for any other action could last for ever.
+    fn can_complete_before(&self, group: &GroupSpec, vertex: &Vertex, action: Action) -> bool {
+        self.prerequisites(vertex, action).iter().all(|(vertex, action)| {
+            // The graph has no edges for capacity, or for resources that own the same thing.
+            let is_independent = |it: &Pending<'_>| match action {
+                Action::Stop => it.group.id != group.id,
+                Action::Start => {
+                    self.record.model.sharing(it.spec).nth(1).is_none()
+                        && self.freeing_capacity(it.spec, it.node).next().is_none()
+                }
+            };
+            self.can_act(vertex, *action) && self.pending(vertex, *action).iter().all(is_independent)
+        })
+    }
+
+    /// Returns true if every mandatory predecessor of a group is running or is going to start.
+    fn will_have_predecessors(&self, group: &GroupSpec) -> bool {
+        let comes = |(id, needs): &(GroupId, usize)| self.targets.get(id).is_none_or(|target| target.members >= *needs);
+        let mut all = self.targets.get(&group.id).into_iter().flat_map(|target| &target.after);
+        all.all(|after| !after.is_strict || after.any.iter().any(comes))
+    }
+
+    /// Returns true if nothing but orders keeps the nodes from performing the pending actions of a vertex.
+    fn can_act(&self, vertex: &Vertex, action: Action) -> bool {
+        self.pending(vertex, action).iter().all(|Pending { group, spec, node }| {
+            let state = self.record.states.get(&(spec.id.clone(), (*node).clone()));
+            let is_possible = match action {
+                Action::Start => self.obstacle_in_place(group, node).is_none() && self.will_have_predecessors(group),
+                Action::Stop => {
+                    let is_issued = self.record.wants(&spec.id, node).is_none();
+                    General::of(&self.record, self.view, node).can_act()
+                        && (is_issued || self.obstacle_in_place(group, node).is_none_or(|it| it.leave.is_some()))
+                }
+            };
+            is_possible
+                && self.is_managed(group)
+                && state != Some(&ResourceState::Blocked)
+                && self.record.outlook(&spec.id, node) != Some(Outlook::Stalled)
+        })
+    }
+}

@@ -1,0 +1,52 @@
+//! Node checks choose among the nodes of a line of haresources.
+
+#[allow(dead_code, reason = "shared by several tests")]
+mod story;
+
+use hearth_cib::{AttributeChange, Entry, Holder};
+use hearth_graph::{Graph, NodeCheck};
+use hearth_types::NodeName;
+use story::Story;
+
+fn cluster(is_required: bool) -> Story {
+    let mut story = Story::default();
+    ["nodes a b", "group a web", "reload", "join a b"].into_iter().for_each(|fact| story.tell(fact));
+    story.record.wire_version = hearth_types::NEWEST_WIRE_VERSION;
+    let check = NodeCheck { attribute: "proxy".into(), is_required };
+    story.view.graph = Graph::default().with_checks([("web".into(), vec![check])].into());
+    story
+}
+
+/// Reports a result, lets the cluster settle, and returns the owner.
+fn report(story: &mut Story, node: &str, result: Option<&str>) -> Option<String> {
+    let node = NodeName::from(node);
+    let incarnation = story.record.nodes[&node].incarnation;
+    let number = story.record.attributes.said_by(&node, incarnation) + 1;
+    let change = AttributeChange { of: Holder::Run(node.clone()), name: "proxy".into(), value: result.map(Into::into) };
+    story.decide(Entry::Attributes { node, incarnation, number, changes: vec![change] });
+    for _ in 0..3 {
+        story.plan().actions.into_iter().for_each(|action| story.decide(action.entry));
+        story.tell("settle");
+    }
+    story.record.assignments.get(&"web".into()).map(|assignment| assignment.node.to_string())
+}
+
+#[test]
+fn a_required_check_bans_when_it_fails_and_evicts_nothing_while_it_is_unknown() {
+    let mut story = cluster(true);
+    assert_eq!(report(&mut story, "b", Some("no")), None);
+    assert_eq!(report(&mut story, "a", Some("yes")).as_deref(), Some("a"));
+    assert_eq!(report(&mut story, "b", Some("yes")).as_deref(), Some("a"));
+    assert_eq!(report(&mut story, "a", None).as_deref(), Some("a"));
+    assert_eq!(report(&mut story, "a", Some("no")).as_deref(), Some("b"));
+    assert_eq!(report(&mut story, "b", Some("no")), None);
+}
+
+#[test]
+fn a_preferred_check_outranks_stickiness_and_stops_nothing() {
+    let mut story = cluster(false);
+    assert_eq!(report(&mut story, "b", Some("no")).as_deref(), Some("a"));
+    assert_eq!(report(&mut story, "b", Some("yes")).as_deref(), Some("a"));
+    assert_eq!(report(&mut story, "a", Some("no")).as_deref(), Some("b"));
+    assert_eq!(report(&mut story, "b", Some("no")).as_deref(), Some("b"));
+}
