@@ -136,7 +136,11 @@ impl Executor {
             // What may still arrive is not said to be stopped.
             let is_awaited = matches!(self.half(id), Some(Half::Awaits(_) | Half::Takes(_)));
             let stays_down = self.stays_down(record, id, survey);
-            let Some(it) = self.resources.get(id) else { continue };
+            // The report of a stop would withdraw the failure for which this node is about to be fenced.
+            let awaits_fence = record.has_fatal_failure(&self.failing, id, &self.local)
+                && !record.is_admitted(&self.local)
+                && !self.stop_everything;
+            let Some(it) = self.resources.get(id).filter(|_| !awaits_fence) else { continue };
             let is_stale = self.reports_restart(it, survey);
             let withholds_start = it.withholds_start && self.has_stale_dependent(it);
             let Some(it) = self.resources.get_mut(id) else { continue };

@@ -15,8 +15,9 @@ fn configured(nodes: usize, options: &str) -> Cluster {
     Cluster::laid_out(nodes, Vec::new(), |it| {
         *it = layout(&crm, nodes);
         // The parser does not see the simulated fence devices, and reads `fence` as `standby`.
-        if options == "op start on-fail=fence" {
-            let fences = Failing { on_start_fail: Some(OnFail::Fence), ..Failing::default() };
+        if options.ends_with("on-fail=fence") {
+            let fence = |action: &str| options.contains(action).then_some(OnFail::Fence);
+            let fences = Failing { on_start_fail: fence("start"), on_fail: fence("monitor"), ..Failing::default() };
             Arc::make_mut(&mut it.crm[0].config).failing =
                 FailurePolicy::new(Failing::default(), [("db".into(), fences)].into());
         }
@@ -47,7 +48,7 @@ fn broken(nodes: usize, options: &str, flaw: Flaw) -> Cluster {
 }
 
 fn is_fenced(cluster: &Cluster) -> bool {
-    cluster.site.nodes().any(|node| cluster.has_event(node, "fence-for-stop"))
+    cluster.site.nodes().any(|node| cluster.has_event(node, "fence-for-stop") && cluster.has_event(node, "node-fenced"))
 }
 
 fn clear(cluster: &mut Cluster) {
@@ -88,6 +89,15 @@ fn a_failed_start_moves_the_resource_or_empties_or_fences_its_node() {
         });
         assert_eq!(is_fenced(&cluster), fenced, "{}", cluster.story());
     }
+}
+
+/// Harm: the node stops everything and rejoins before its fence, and then keeps the resource down while it waits for that fence.
+#[test]
+fn a_failed_monitor_fences_one_of_three_nodes() {
+    let mut cluster = started(3, "op monitor interval=2s on-fail=fence");
+    cluster.act(&Act::Dies { node: A, resource: "db".into() });
+    cluster.run_to(ms(30_000), "the fence", is_fenced);
+    cluster.run_to(ms(30_000), "the takeover", |it| it.servers("db").len() == 1);
 }
 
 /// Harm: a node is powered off although the operator has ruled that out, or the database gets a second owner.
