@@ -99,8 +99,12 @@ impl Planner<'_> {
 
     /// Lists the nodes that cannot run a group, each with its obstacle. Returns `None` if there is none.
     pub(super) fn obstacles(&self, group: &GroupSpec) -> Option<String> {
-        let against = |it: Candidate| Some(since::hindered(&it.node, it.obstacle?.text));
-        let against: Vec<String> = self.candidates(group).into_iter().filter_map(against).collect();
+        let candidates = self.candidates(group);
+        let against = |it: &Candidate| Some(since::hindered(&it.node, &it.obstacle.as_ref()?.text));
+        let mut against: Vec<String> = candidates.iter().filter_map(against).collect();
+        if (1..candidates.len()).contains(&against.len()) && self.view.rules.names(plain_name(group.id.as_str()).0) {
+            against.push("resources.crm excludes the other nodes (see `hearth why-not`)".into());
+        }
         (!against.is_empty()).then(|| against.join("; "))
     }
 }

@@ -116,3 +116,13 @@ fn a_failed_member_moves_a_chain_of_colocated_groups() {
     assert_eq!(["base", "middle", "tail"].map(|group| at(&story, group)), ["b"; 3]);
     assert!(story.record.is_started(&"t2".into(), &"b".into()));
 }
+
+/// Harm: the operator repairs the node that the status names, and the resource still does not start.
+#[test]
+fn a_failed_node_is_not_given_as_the_only_reason_when_constraints_exclude_the_others() {
+    let mut story = cluster("primitive db Dummy\nlocation l db rule -inf: #uname ne c");
+    story.tell("report c db start-failed");
+    rest(&mut story);
+    let reason = story.plan().placements.remove(0).reason;
+    assert!(reason.contains("c could not start db") && reason.contains("excludes the other nodes"), "{reason}");
+}
