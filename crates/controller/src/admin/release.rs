@@ -18,8 +18,8 @@ impl Requests {
         node: NodeName,
         by: &str,
     ) -> Result<Wish, Reply> {
-        // A machine that was started anew has not counted its own losses: the others know.
-        if node != cluster.local && flaps.quarantined(now, &node).is_none() {
+        // Each node counts losses by itself and forgets them when it restarts. Only the DC's count is in force.
+        if node != cluster.local && cluster.ledger.is_dc() && flaps.quarantined(now, &node).is_none() {
             let reason = format!("{node} is not quarantined");
             return Err(refused(reason, Some("see `hearth status`"), false));
         }
