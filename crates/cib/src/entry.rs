@@ -92,7 +92,7 @@ pub enum ReportKind {
     },
     /// It is about to be restarted in place, or is down for that. Clears no flag. From [`crate::OVERRIDES_FROM`] on.
     Stale,
-    /// What other nodes should expect of it. Changes no flag and no state. From [`crate::OVERRIDES_FROM`] on.
+    /// The action that other nodes should expect. Changes no flag and no state. From [`crate::OVERRIDES_FROM`] on.
     Outlook(Option<crate::Outlook>),
     /// It ran, and is found not to run, or not well. Counts; the flag stays.
     MonitorFailed {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{OVERRIDES_FROM, Record, Rejection};
 
-/// What to expect of an instance, where its assignment and its state do not tell.
+/// A forecast for an instance that its assignment and its state do not reveal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outlook {

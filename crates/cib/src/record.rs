@@ -251,7 +251,7 @@ pub struct Record {
     /// The constraints, orders and operations that belong to `model`. `None` before wire version 6, and for haresources alone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub graph: Option<hearth_graph::AgreedGraph>,
-    /// What to expect of instances that are ordered across nodes.
+    /// The outlooks of instances that are ordered across nodes.
     #[serde(default, skip_serializing_if = "Table::is_empty", with = "list")]
     pub outlooks: Table<(ResourceId, NodeName), crate::Outlook>,
 }
@@ -353,7 +353,7 @@ impl Record {
         self.nodes.get(node).is_some_and(|node| node.member == MemberState::Admitted)
     }
 
-    /// Whether plans and answers are slow enough to be made on another thread, and reports are worth batching.
+    /// Returns true if plans and answers are slow enough to be made on another thread, and reports are worth batching.
     pub fn is_large(&self) -> bool {
         self.model.groups.len() * self.node_order.len() > SMALL
     }

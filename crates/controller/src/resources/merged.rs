@@ -71,7 +71,7 @@ mod tests {
         }
     }
 
-    /// Harm: an agent is told that a replica is both starting and active, and configures it twice.
+    /// Harm: a notification lists a replica as both starting and active, and the agent configures it twice.
     #[test]
     fn merged_starts_name_every_starting_instance_once() {
         let c = started("c", &[("start", "db:2", "c"), ("active", "db:0", "a"), ("stop", " ", " ")]);

@@ -38,6 +38,8 @@ fn a_dependent_does_not_trust_an_unheard_node_when_the_quorum_returns() {
         let starts_web = |site: &Site| {
             site.machines[2].ops.values().any(|op| op.action == OpAction::Start && op.spec.id.as_str() == "web")
         };
+        assert!(!world.run_until(world.site.now + ms(1000), starts_web), "seed {seed}");
+        world.act(&Act::Heal);
         assert!(world.run_until(world.site.now + ms(20_000), starts_web), "seed {seed}");
         assert_eq!(world.site.running_on(&"disk".into()).len(), 1, "seed {seed}");
     }
