@@ -9,6 +9,10 @@ use std::process::ExitCode;
 
 /// What a fence agent's `status` exits with when the machine is off.
 const IS_OFF: u8 = 2;
+/// hearthd reports an agent as broken if it knows the action `metadata` but prints none.
+const METADATA: &str = r#"<resource-agent name="fence_vm"><actions>
+<action name="on"/><action name="off"/><action name="reboot"/><action name="monitor"/><action name="metadata"/>
+</actions></resource-agent>"#;
 
 /// Does one thing and exits as a fence agent does.
 pub fn run() -> ExitCode {
@@ -32,7 +36,8 @@ fn ask() -> io::Result<String> {
     let option = |name: &str| options.lines().filter_map(|line| line.split_once('=')).find(|(key, _)| *key == name);
     let action = option("action").map_or("reboot", |(_, value)| value);
     if action == "metadata" {
-        return Ok("nothing of itself".to_owned());
+        println!("{METADATA}");
+        return Ok("ok".to_owned());
     }
     // One at a time; the lock ends with this process, however that ends.
     let lock = Flock::lock(File::create("/run/switch")?, FlockArg::LockExclusive).map_err(|(_, error)| error)?;
