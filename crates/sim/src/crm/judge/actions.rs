@@ -10,7 +10,7 @@ use std::time::Duration;
 /// The longest time from a daemon's decision to its action. The action may wait for a write to disk.
 const LOCAL_DELAY: Duration = ms(50);
 /// The longest time from a failed monitor until the other nodes know about it.
-pub(super) const REMOTE_DELAY: Duration = ms(250);
+const REMOTE_DELAY: Duration = ms(250);
 /// The longest time from an edit until every node uses it.
 const EDIT_DELAY: Duration = ms(1000);
 

@@ -1,6 +1,5 @@
 //! The rules that keep an action from beginning during another one, on whichever node that runs.
 
-use super::actions::REMOTE_DELAY;
 use super::{Judge, Kind, Phase, Violation};
 use crate::crm::design::{Constraint, Design, Role, Score, Unit};
 use crate::crm::journal::{Action, Instance};
@@ -46,9 +45,7 @@ impl Judge {
             let (name, phase, same_node) = awaited;
             let (other, _) = self.states.iter().find(|(it, state)| {
                 let is_member = self.design.primitive(&it.name).is_some_and(|(unit, _)| unit.name == name);
-                // It may have become due after the other action was decided.
-                let is_known = self.now.since(state.since) > REMOTE_DELAY;
-                (is_member && it.role == Role::Started && state.phase == phase && is_known)
+                (is_member && it.role == Role::Started && state.phase == phase)
                     && (!same_node || it.node == instance.node)
                     && self.design.is_managed(&it.name, it.node)
                     && !is_cut_off(it.node)
