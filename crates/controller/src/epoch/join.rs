@@ -85,7 +85,9 @@ impl EpochState {
         }
         let dc = heartbeat.dc.as_ref().filter(|dc| turn.cluster.is_many() && **dc != heartbeat.from);
         let asked = dc.filter(|dc| turn.cluster.members.is_alive(dc)).unwrap_or(&heartbeat.from);
-        if !self.asked_to_join.take_turn(asked, turn.now) {
+        let is_relayed = dc.is_some_and(|dc| dc != asked);
+        // A relayed request could overtake the report that this node is adopting, and the DC would make it stop everything.
+        if (is_relayed && turn.cluster.adoptions.is_under_way()) || !self.asked_to_join.take_turn(asked, turn.now) {
             return;
         }
         let may_run: Vec<ResourceId> = turn.resources.held();
@@ -97,7 +99,7 @@ impl EpochState {
             overlap_ms: self.overlap_to_tell.map(|span| span.as_millis() as u64),
             given_up: turn.cluster.ledger.given_up().to_vec(),
         };
-        if dc.is_some_and(|dc| dc != asked) {
+        if is_relayed {
             let message = Box::new(PeerMessage::Ledger(Box::new(LedgerMessage::Join(join))));
             let relay = PeerMessage::Relay { origin: turn.cluster.local.clone(), message };
             turn.agreement.send_to(turn.cluster, asked, &relay);

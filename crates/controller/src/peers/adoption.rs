@@ -102,7 +102,7 @@ impl Cluster {
 
     /// Returns true if neither maintenance nor `is-managed=false` applies to a group on a node.
     pub(crate) fn is_managed_on(&self, record: &Record, group: &GroupSpec, node: &NodeName) -> bool {
-        let graph = &self.config.graph;
+        let graph = self.graph();
         record.maintenance_of(&group.id).is_none()
             && !graph.is_node_in_maintenance(node, record.attribute(node, MAINTENANCE_ATTRIBUTE))
             && group.resources.iter().all(|member| graph.management(member) == Management::Managed)
