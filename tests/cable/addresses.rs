@@ -75,8 +75,11 @@ fn with_address_on_b(nodes: &[&str], haresources: &str) -> (Bench, u64) {
     files.ha_cf.push_str("auto_failback on\n");
     let bench = Bench::of(nodes, files, UDP);
     sh(&bench, "b", "ip addr add 10.77.0.50/32 dev eth0");
-    let since = bench.served_by("b", now());
-    (bench, since)
+    bench.served_by("b", now());
+    // The requests that waited for ARP arrive in one burst, which can overflow the server's socket.
+    let resolved = now();
+    until(&bench, "the backlog is answered", || bench.client.answers(resolved).iter().any(|it| it.asked_at > resolved));
+    (bench, now())
 }
 
 /// R-TAKE-14
