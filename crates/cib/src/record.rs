@@ -17,9 +17,6 @@ pub const LEASE_VOTERS: usize = 3;
 /// Ancestors that are kept of an epoch: what a heartbeat carries.
 pub const LINEAGE: usize = 8;
 
-/// Groups times nodes up to which a plan or a status takes a few tenths of a millisecond.
-const SMALL: usize = 256;
-
 /// Who votes in an epoch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Voter {
@@ -351,11 +348,6 @@ impl Record {
     /// Whether the node takes part.
     pub fn is_admitted(&self, node: &NodeName) -> bool {
         self.nodes.get(node).is_some_and(|node| node.member == MemberState::Admitted)
-    }
-
-    /// Returns true if plans and answers are slow enough to be made on another thread, and reports are worth batching.
-    pub fn is_large(&self) -> bool {
-        self.model.groups.len() * self.node_order.len() > SMALL
     }
 
     /// Whether leases bind in this epoch (protocol section 3).

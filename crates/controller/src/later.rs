@@ -1,7 +1,16 @@
 //! Work that grows with the cluster, handed to the driver: the thread that beats does not do it.
 
+use hearth_cib::Record;
 use std::fmt;
 use std::sync::{Arc, LazyLock};
+
+/// Groups times nodes up to which a plan or a status is made at once: a few tenths of a millisecond.
+const SMALL: usize = 256;
+
+/// Whether plans and answers by this record are made [`Later`].
+pub(crate) fn is_large(record: &Record) -> bool {
+    record.model.groups.len() * record.node_order.len() > SMALL
+}
 
 type Make<T> = Box<dyn FnOnce() -> T + Send>;
 

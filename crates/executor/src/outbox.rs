@@ -56,11 +56,8 @@ impl Outbox {
     }
 
     /// Numbers what has none yet, if the record has admitted this run, and returns it for sending.
-    ///
-    /// In a large cluster, reports gather until the previous ones are confirmed. Much of the cost of a round grows with the size of
-    /// the cluster state, so a round for each report would make a move of many groups quadratic.
     pub(crate) fn release(&mut self, record: &Record, local: &NodeName, incarnation: Incarnation) -> &[OutgoingReport] {
-        if (self.sent > 0 && record.is_large()) || admitted(record, local, incarnation).is_none() {
+        if admitted(record, local, incarnation).is_none() {
             return &[];
         }
         let from = self.sent;

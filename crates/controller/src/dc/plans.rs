@@ -8,7 +8,7 @@ use crate::dc::Dc;
 use crate::dc::adoption::{pin_if_adopted, propose_adoptions};
 use crate::effects::Effects;
 use crate::fencing::Fencing;
-use crate::later::Later;
+use crate::later::{Later, is_large};
 use crate::requests::Requests;
 use hearth_cib::Record;
 use hearth_scheduler::{Alive, Course, Wished};
@@ -72,7 +72,7 @@ impl Plans {
                 return true;
             }
         }
-        if record.is_large() && self.tries < OUTDATED && self.course.would_place(record, alive) {
+        if is_large(record) && self.tries < OUTDATED && self.course.would_place(record, alive) {
             let by = (record.clone(), alive.clone());
             let wished = Later::new(move || Wished::by(by.0, by.1));
             (self.asked, self.tries) = (Some((wished.clone(), false)), self.tries + 1);
@@ -119,13 +119,13 @@ impl Dc {
     /// Whether a node that is read from a checkpoint plans as this one does, by [`Dc::take_up_plans`]. In a small cluster it
     /// looks at all groups at once, and comes to the same.
     pub(crate) fn can_be_taken_up(&self, cluster: &Cluster) -> bool {
-        let Some(record) = cluster.record_with_pending().filter(|record| record.is_large()) else { return true };
+        let Some(record) = cluster.record_with_pending().filter(|record| is_large(record)) else { return true };
         self.plans.are_made() && (self.planned.is_none() || self.is_planned(cluster, record))
     }
 
     /// Finds again what a checkpoint leaves out.
     pub(crate) fn take_up_plans(&mut self, cluster: &Cluster) {
-        let Some(record) = cluster.record_with_pending().filter(|record| record.is_large()) else { return };
+        let Some(record) = cluster.record_with_pending().filter(|record| is_large(record)) else { return };
         if let Some((_, alive, _)) = self.planned.as_mut() {
             let (rules, graph, failing) = cluster.planning_inputs();
             (alive.rules, alive.graph, alive.failing) = (rules.clone(), graph.clone(), failing);

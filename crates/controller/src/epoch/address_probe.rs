@@ -2,6 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::epoch::{EpochState, Turn};
+use crate::later::is_large;
 use crate::peers::address_names::names;
 use crate::peers::quorum::Protocol;
 use crate::resources::Resources;
@@ -47,7 +48,7 @@ impl Cluster {
     fn peer_is_late(&self, now: Timestamp) -> bool {
         match self.protocol() {
             // Dozens of nodes that ask for hundreds of addresses would flood the network: who is given one asks then.
-            Protocol::Majority => !self.record().is_some_and(|record| record.is_large()) && self.holder_is_late(now),
+            Protocol::Majority => !self.record().is_some_and(is_large) && self.holder_is_late(now),
             Protocol::Pair(peer) => {
                 let silent = now.since(self.members.silent_since(peer)) >= self.config.cluster.timing.warntime;
                 silent || !self.members.is_alive(peer)

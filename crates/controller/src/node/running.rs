@@ -2,12 +2,9 @@
 
 use crate::node::Node;
 use crate::{Output, Severity};
-use hearth_cib::{Entry, Record, ReportKind};
+use hearth_cib::{Entry, ReportKind};
 use hearth_executor::{AddressChange, ExecutorInput, ExecutorOutput, Rights};
 use hearth_types::{OpAction, ResourceId, Timestamp};
-
-/// The most reports in one message of a large cluster. The DC applies them in one loop iteration.
-const REPORTS_TOGETHER: usize = 64;
 
 impl Node {
     pub(super) fn tell(&mut self, now: Timestamp, input: ExecutorInput<'_>) {
@@ -19,17 +16,8 @@ impl Node {
         let mut orders = Vec::new();
         self.resources.take_back_silence(&self.cluster, now, &mut orders);
         self.resources.executor.handle(now, input, &mut orders);
-        let is_large = self.cluster.record().is_some_and(Record::is_large);
-        let (mut entries, together) = (Vec::new(), if is_large { REPORTS_TOGETHER } else { 1 });
         for order in orders {
-            let is_report = matches!(order, ExecutorOutput::Report(_));
-            if entries.len() >= together || (!is_report && !entries.is_empty()) {
-                self.agreement.submit(&mut self.cluster, std::mem::take(&mut entries));
-            }
-            self.carry_out_order(now, order, &mut entries);
-        }
-        if !entries.is_empty() {
-            self.agreement.submit(&mut self.cluster, entries);
+            self.carry_out_order(now, order);
         }
     }
 
@@ -114,8 +102,8 @@ impl Node {
         self.resources.shadow_probed = self.cluster.ledger.has_no_epoch() && self.resources.everything_is_known();
     }
 
-    /// Does what the executor orders. What it orders of the machine goes out as it is. A report is added to `entries`.
-    fn carry_out_order(&mut self, now: Timestamp, order: ExecutorOutput, entries: &mut Vec<Entry>) {
+    /// Does what the executor orders. What it orders of the machine goes out as it is.
+    fn carry_out_order(&mut self, now: Timestamp, order: ExecutorOutput) {
         match order {
             ExecutorOutput::StartOp(request) => {
                 if request.action == OpAction::Start && request.resource.address().is_some() {
@@ -137,7 +125,8 @@ impl Node {
                     self.drain_ledger(now);
                 }
                 self.cluster.note_failure_time(now, &report);
-                entries.push(self.cluster.as_entry(&report));
+                let entry = self.cluster.as_entry(&report);
+                self.agreement.submit(&mut self.cluster, vec![entry]);
             }
             ExecutorOutput::ProbesDone => {
                 self.resources.probes_done = true;

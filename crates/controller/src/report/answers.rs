@@ -2,7 +2,7 @@
 
 use crate::Output;
 use crate::effects::refused;
-use crate::later::Later;
+use crate::later::{Later, is_large};
 use crate::view::View;
 use hearth_cib::Record;
 use hearth_control::Reply;
@@ -51,7 +51,7 @@ impl View<'_> {
         if tokens.is_empty() {
             return Vec::new();
         }
-        if !self.cluster.record().is_some_and(|record| record.is_large()) {
+        if !self.cluster.record().is_some_and(is_large) {
             let replies = std::iter::repeat_n(Box::new(make(*self)), tokens.len());
             return tokens.iter().zip(replies).map(|(&token, reply)| Output::Reply { token, reply, more }).collect();
         }
