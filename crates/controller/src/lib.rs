@@ -3,7 +3,7 @@
 //! For: a deterministic whole node. It is fed [`Input`]s with the time, and returns [`Output`]s whose order is meaning;
 //! the same start and inputs give the same outputs, so a recording, a simulation and a test are the same thing.
 //!
-//! Where to look: may this node take over alone? `epoch/permit.rs`. May it keep what it holds? `lease/rules.rs`. The order of
+//! Where to look: may this node take over alone? `hearth_fencer::decide`. May it keep what it holds? `lease/rules.rs`. The order of
 //! things: `node/mod.rs`. A walk through them stands in docs/architecture.md.
 //!
 //! Deliberately does not know: sockets, keys, clocks, files, processes, wall time. Packets arrive authenticated.

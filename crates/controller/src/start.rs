@@ -13,12 +13,12 @@ use crate::fencing::Fencing;
 use crate::fencing::right::FencingRight;
 use crate::lease::{BootNote, Lease};
 use crate::node::Node;
-use crate::peers::connectivity::{Connectivity, OWN_PINGS};
+use crate::peers::connectivity::Connectivity;
 use crate::peers::node_list::{Unlisted, founders, member_params};
 use crate::peers::rollback::RollbackDetector;
 use crate::peers::wire_version::WireVersions;
 use crate::requests::Requests;
-use crate::resources::{Resources, spent_before};
+use crate::resources::Resources;
 use hearth_config::Config;
 use hearth_ledger::Ledger;
 use hearth_membership::Members;
@@ -158,12 +158,12 @@ pub(crate) fn begin(start: Start) -> Result<Node, StartError> {
     let mut ledger = Ledger::restore(params, state.as_deref(), &log).map_err(StartError::State)?;
     let left: BootNote = volatile.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
     // R-MEM-8: a sole voter resumes by itself only if it has not heard the other machine since it went on alone; at
-    // once where the lease of the daemon before bridges, else after it has listened (see `epoch::resume`).
+    // once where the lease of the daemon before bridges, else after it has listened (see `hearth_fencer::decide`).
     // What the daemon before has left in /run stands for nothing on a disk that was put back (R-LEDGER-3): neither its
     // lease nor that it had heard the peer (R-PAIR-3).
     let (identity, mark) = (ledger.identity(), ledger.mark_at_start());
     let (ours, beyond) = (left.is_of(identity, mark), left.rolled_back_from(identity, mark));
-    let alone = beyond.is_none() && ledger.is_voting() && ledger.is_sole() && ledger.note("heard-other") != Some("yes");
+    let alone = beyond.is_none() && ledger.is_voting() && ledger.is_sole() && !ledger.has_heard_peer();
     let confirmed = alone && ours && volatile_lease.is_some_and(|end| now < end);
     if !ledger.has_no_epoch() && !ledger.takes_part() {
         // It left in order: what it knows is a record without a part for it.
@@ -194,10 +194,10 @@ pub(crate) fn begin(start: Start) -> Result<Node, StartError> {
     lease.give_up_unspoken(&mut cluster, &mut resources);
     cluster.tell_of_start(&mut fx, now, had_state, confirmed || (alone && !cluster.starts_alone()));
     cluster.begin_adoption(&mut fx, now, adopt, !lease.inherited.is_empty());
-    if let Some(members) = cluster.ledger.note(OWN_PINGS) {
+    if let Some(members) = cluster.ledger.node_addresses() {
         cluster.connectivity.recall_members(members);
     }
-    if let Some((epoch, spent)) = spent_before(&cluster.ledger) {
+    if let Some((epoch, spent)) = cluster.ledger.spent_assignments() {
         resources.executor.remember_spent(epoch, spent);
     }
     let mut node = Node {

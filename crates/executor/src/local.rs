@@ -75,7 +75,7 @@ pub(crate) struct Local {
     pub spent: AssignmentId,
     /// It is being restarted in place: what stands behind it in the group must not run meanwhile.
     pub restarting: bool,
-    /// It has run here, and has been wanted here ever since.
+    /// It has run here, and cannot have been given to another node since.
     #[serde(default)]
     pub has_run: bool,
     /// An address that is ours since we took it or adopted it; it needs no wire check to be put back.

@@ -148,7 +148,9 @@ impl Executor {
         let has_failed = matches!(it.state, State::Dirty(_)) && !it.is_address();
         // It may have become well again by itself: the old parameters are back in the record.
         let on_its_way = (it.restarting || (it.left_off && !it.is_address())) && it.state != State::Running;
-        it.has_run = intent != Intent::Stop && (it.has_run || it.state == State::Running);
+        // While the peer cannot be heard it is given nothing, so a stop after a failure hands nothing over.
+        let stays_here = intent != Intent::Stop || (self.rights.only_again && self.kept);
+        it.has_run = stays_here && (it.has_run || it.state == State::Running);
         it.unwatched |= intent == Intent::Rest && management != Management::Unmanaged;
         it.left_off |= intent == Intent::Rest && management != Management::Managed && it.state == State::Stopped;
         it.restarting = (has_failed || is_changed || on_its_way) && intent == Intent::Run;

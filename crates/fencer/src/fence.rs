@@ -6,6 +6,7 @@
 //! Nothing is told `on` before all of its level have confirmed, so that no word of a level can be undone while it is waited
 //! for: what a level that failed has switched off stays so.
 
+use crate::Turns;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -84,10 +85,13 @@ pub struct Fence {
     left_off: BTreeSet<usize>,
     /// Devices that are to switch on again, in their order.
     on: Vec<usize>,
+    /// When a round through the levels may start, if the target may be fencing this node too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    turns: Option<Turns>,
 }
 
 impl Fence {
-    /// `delay` passes before the first order (R-PAIR-2).
+    /// `delay` passes before the first order.
     pub fn new(now: Timestamp, target: NodeName, levels: Vec<Vec<usize>>, delay: Duration) -> Fence {
         Fence {
             target,
@@ -102,7 +106,19 @@ impl Fence {
             confirmed: None,
             left_off: BTreeSet::new(),
             on: Vec::new(),
+            turns: None,
         }
+    }
+
+    /// Starts every further round only in one of these turns (R-PAIR-2). A schedule that is already set stays.
+    pub fn take_turns(&mut self, turns: Turns) {
+        self.turns.get_or_insert(turns);
+    }
+
+    /// Returns the earliest time, at or after `now`, for the next command. A turn is long enough for a whole round.
+    fn starts_at(&self, now: Timestamp) -> Timestamp {
+        let at = self.next_at.max(now);
+        self.turns.filter(|_| self.level == 0 && self.confirmations == 0).map_or(at, |turns| turns.next(at))
     }
 
     fn of_level(&self, level: usize) -> &[usize] {
@@ -113,7 +129,7 @@ impl Fence {
     pub fn due(&self, now: Timestamp) -> Option<Due> {
         let idle = self.running.is_none() && self.confirmed.is_none();
         let level = self.of_level(self.level);
-        let device = level.get(self.confirmations).copied().filter(|_| idle && now >= self.next_at)?;
+        let device = level.get(self.confirmations).copied().filter(|_| idle && self.starts_at(now) == now)?;
         Some(Due { device, alone: level.len() == 1 })
     }
 
@@ -181,10 +197,11 @@ impl Fence {
         Ended::AllFailed
     }
 
-    /// A person wants it now: no delay and no pause. What was confirmed begins anew, with the levels of now.
+    /// A person wants it now: no delay, turn or pause. What was confirmed begins anew, with the levels of now.
     pub fn hurry(&mut self, now: Timestamp, levels: Vec<Vec<usize>>) {
         self.next_at = now;
         self.rounds = 0;
+        self.turns = None;
         if self.confirmed.take().is_some() {
             (self.level, self.confirmations, self.levels) = (0, 0, levels);
             self.left_off.extend(self.on.drain(..));
@@ -245,14 +262,15 @@ impl Fence {
     /// When [`Fence::due`] changes by time alone.
     pub fn next_deadline(&self, now: Timestamp) -> Option<Timestamp> {
         let waits = self.running.is_none() && self.confirmed.is_none() && !self.levels.is_empty();
-        Some(self.next_at).filter(|at| waits && *at > now)
+        Some(self.starts_at(now)).filter(|at| waits && *at > now)
     }
 
     /// How it stands, for people; `name` tells of a device.
     pub fn text<'a>(&self, now: Timestamp, name: impl Fn(usize) -> &'a str) -> String {
         let target = &self.target;
         let names = |devices: &[usize]| devices.iter().map(|at| name(*at)).collect::<Vec<_>>().join(" and ");
-        let wait = self.next_at.since(now).as_secs();
+        let starts_at = self.starts_at(now);
+        let wait = starts_at.since(now).as_secs();
         let failed = self.failure.as_ref().map(|why| format!(" (it failed before: {why})")).unwrap_or_default();
         if self.confirmed.is_some() {
             let level = self.level();
@@ -267,10 +285,10 @@ impl Fence {
         }
         match self.levels.is_empty() {
             true => format!("{target} must be fenced first, and this node has no fence device for it"),
-            false if now < self.next_at && self.failure.is_none() => {
+            false if now < starts_at && self.failure.is_none() => {
                 format!("{target} must be fenced first; this node waits {wait} s for its turn")
             }
-            false if now < self.next_at => {
+            false if now < starts_at => {
                 format!("{target} must be fenced first, and every device failed; the next try is in {wait} s{failed}")
             }
             false => format!("{target} must be fenced first{failed}"),

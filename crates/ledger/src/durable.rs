@@ -33,7 +33,7 @@ pub(crate) struct Durable {
     /// The newest admission of each node of which this voter accepted a `lost`, decided or not: it vouches for none up to
     /// it, for ever (R-LEASE-3).
     pub revoked: BTreeMap<NodeName, Admission>,
-    /// Notes beside the log: spent assignments, whether the other machine was heard since the epoch was founded.
+    /// The stored form of the facts in `notes.rs`.
     pub notes: BTreeMap<String, String>,
 }
 

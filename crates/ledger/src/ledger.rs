@@ -242,7 +242,7 @@ impl Ledger {
     }
 
     /// Writes a note; durable before what follows becomes visible.
-    pub fn set_note(&mut self, key: &str, value: &str) {
+    pub(crate) fn set_note(&mut self, key: &str, value: &str) {
         if self.note(key) != Some(value) {
             self.durable.notes.insert(key.to_owned(), value.to_owned());
             self.journal.note(Line::Note(key.to_owned(), value.to_owned()));

@@ -72,7 +72,7 @@ pub struct PeerView {
     pub heard_us_at: Timestamp,
     /// Newest message number heard.
     pub newest: MessageNumber,
-    /// Newest of our message numbers that it vouched for.
+    /// The newest of our message numbers that it has vouched for, in any incarnation with its current identity.
     pub vouched: Option<MessageNumber>,
     /// When the newest of its heartbeats that we vouched for arrived, whatever its incarnation.
     pub(crate) last_vouched_at: Option<Timestamp>,
@@ -210,14 +210,14 @@ impl PeerView {
         Some((old, second.incarnation))
     }
 
-    /// Takes what its newest heartbeat says of us, received `at`; an older one neither revokes nor brings back.
+    /// Takes what its newest heartbeat says of us, received `at`; an older one changes nothing.
     pub(crate) fn take_report(&mut self, at: Timestamp, report: &PeerReport, deadtime: Duration) {
         let age = Duration::from_micros(report.age_us.into());
         if age < deadtime {
             self.heard_us_at = self.heard_us_at.max(at.before(age));
         }
-        // A vouch that is missing is a revocation (R-MEM-1).
-        self.vouched = report.vouch.map(|vouch| self.vouched.map_or(vouch, |known| known.max(vouch)));
+        // A missing vouch renews nothing, but does not shorten the lease: the voter counts from its last vouch (R-LEASE-1).
+        self.vouched = self.vouched.max(report.vouch);
     }
 
     /// Whether nobody waits for its heartbeats: it has said that it leaves, or is dead.
@@ -233,7 +233,6 @@ impl PeerView {
         self.second = None;
         self.challenges.clear();
         self.newest = MessageNumber(0);
-        self.vouched = None;
         self.last_heartbeat = None;
         // What the old one did not send was not lost on the way.
         self.late = false;

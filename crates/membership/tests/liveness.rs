@@ -235,33 +235,27 @@ fn two_live_incarnations_of_one_name_are_not_vouched_for() {
     assert_eq!(members.reports(at(171), |_| true)[0].vouch, None);
 }
 
-/// R-LEASE-1, R-MEM-1: a lease runs from when the newest message that the peer vouches for was made; a missing vouch
-/// takes it back at once.
+/// R-LEASE-1: a lease runs from when the newest message that the peer has vouched for was made.
 #[test]
-fn a_vouch_counts_from_when_its_message_was_made_and_ends_when_it_is_missing() {
+fn a_missing_vouch_neither_renews_nor_shortens_the_lease() {
     let mut members = members();
     let last = talk(&mut members, 0, 4);
     assert_eq!(members.vouched_at(&peer()), Some(at(last)));
-    let mut silent = heartbeat(5, 4);
+    let mut silent = heartbeat(5, members.next_message(at(last + K)).0);
     silent.peers[0].vouch = None;
     hear(&mut members, last + K, WIRE, &silent);
-    assert_eq!(members.vouched_at(&peer()), None);
+    assert_eq!(members.vouched_at(&peer()), Some(at(last)));
 }
 
-/// R-LEASE-1: what was said before the vouch was taken back, and comes late on another link, gives nothing back.
+/// R-LEASE-1: a machine with another identity is another voter, even under the same name.
 #[test]
-fn a_late_copy_on_another_link_does_not_bring_a_vouch_back() {
+fn a_vouch_was_credited_to_a_voter_that_did_not_give_it() {
     let mut members = members();
     let last = talk(&mut members, 0, 4);
-    let mut silent = heartbeat(5, 4);
-    silent.peers[0].vouch = None;
-    hear(&mut members, last + K, WIRE, &silent);
-    hear(&mut members, last + K + 1, SECOND, &heartbeat(4, 4));
+    let mut other = heartbeat(5, 4);
+    (other.identity.0, other.peers[0].vouch) = (other.identity.0 + 1, None);
+    hear(&mut members, last + K, WIRE, &other);
     assert_eq!(members.vouched_at(&peer()), None);
-    // Nor does one that was said without a vouch, and comes late, take a newer one away.
-    hear(&mut members, last + 2 * K, WIRE, &heartbeat(6, 4));
-    hear(&mut members, last + 2 * K + 1, SECOND, &silent);
-    assert_eq!(members.vouched_at(&peer()), Some(at(last)));
 }
 
 /// R-WIRE-4: what b said on a link that was cut on our side is new to that link, and old to us.

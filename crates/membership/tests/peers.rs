@@ -395,19 +395,6 @@ fn each_link_is_judged_alone_and_a_slow_one_delays_no_other() {
 }
 
 #[test]
-fn a_vouch_counts_from_when_the_message_was_made_and_ends_when_it_is_withdrawn() {
-    // R-LEASE-1, R-MEM-1
-    let mut members = members();
-    let mut number = 0;
-    talk(&mut members, 1000, 1500, &mut number);
-    assert_eq!(members.vouched_at(&b()), Some(at(1500)));
-    let mut silent = beat(THEIRS, number + 1, OURS, 11, ms(40));
-    silent.peers[0].vouch = None;
-    take(&mut members, 1550, &silent);
-    assert_eq!(members.vouched_at(&b()), None);
-}
-
-#[test]
 fn a_short_stall_of_our_own_lets_waiting_packets_be_read_before_anybody_is_dead() {
     // R-MEM-5: a timer may be looked at before the socket.
     let mut members = members();

@@ -128,11 +128,15 @@ impl Lease {
         if old == nodes {
             return Vec::new();
         }
+        let gone = old.iter().filter(|name| !nodes.contains(name));
+        // Returning to the agreed list only removes names that have never been members, so it needs no quorum.
+        if let Some(record) = cluster.record().filter(|record| record.node_order == nodes) {
+            return gone.filter_map(|name| cluster.objection_to_loss(record, name)).collect();
+        }
         let Some(record) = cluster.ledger.record().filter(|_| self.confirmed && cluster.has_quorum()) else {
             let why = "the list of nodes cannot change while this node has no quorum";
             return vec![format!("{why}: wait until `hearth status` shows every node online, or restart hearthd")];
         };
-        let gone = old.iter().filter(|name| !nodes.contains(name));
         let mut objections: Vec<String> = gone.filter_map(|name| cluster.objection_to_loss(record, name)).collect();
         // Who is agreed on already and not named here cannot be heard before it is.
         let stays = |name: &&NodeName| nodes.contains(name) && old.contains(name) && **name != cluster.local;

@@ -20,8 +20,6 @@ const REPEAT_SOON: Duration = Duration::from_millis(20);
 /// How long one of more than two that takes no part waits to be let in, so that what it ran is known to have stopped, in
 /// deadtimes.
 const LET_IN_WITHIN: u32 = 4;
-/// Name of the note that a node that went on alone had stopped everything when it ended.
-const STOPPED: &str = "hint-stopped";
 
 impl Cluster {
     /// Returns true if this node can still agree on changes with others.
@@ -66,9 +64,9 @@ impl Agreement {
 impl Lease {
     /// What the run before has left of that: if the other one has gone on since, there were never two owners.
     pub(crate) fn recall_stop(&mut self, cluster: &mut Cluster, written_ago: Option<Duration>) {
-        if cluster.ledger.note(STOPPED) == Some("yes") {
+        if cluster.ledger.has_stopped_cleanly() {
             self.idle_before = written_ago.filter(|_| self.inherited.is_empty());
-            cluster.ledger.set_note(STOPPED, "");
+            cluster.ledger.set_stopped_cleanly(false);
         }
     }
 }
@@ -139,7 +137,7 @@ impl Lease {
             shutdown.finished = true;
             fx.beat_now = true;
             if cluster.ledger.is_sole() && cluster.peer().is_some() {
-                cluster.ledger.set_note(STOPPED, "yes");
+                cluster.ledger.set_stopped_cleanly(true);
             }
             // The peer hears it twice before this daemon is gone.
             shutdown.leave_at = Some(now + cluster.config.cluster.timing.keepalive * 2);

@@ -183,7 +183,6 @@ pub(crate) fn propose_admissions(
                 && record.nodes.get(name).is_none_or(|node| claimed.decided >= node.lost)
                 && !cluster.is_refused(name)
                 && !cluster.waits_for_fence(record, name)
-                && !fencing.was_turned_off(cluster, name, claimed.incarnation)
                 && cluster.rolled_back_from(name).is_none()
                 && cluster.may_come_back(claimed)
         };
@@ -198,6 +197,7 @@ pub(crate) fn propose_admissions(
             wanted.push((name.clone(), join.identity, join.incarnation, join.may_run.clone()));
         }
     }
+    wanted.retain(|(name, ..)| !fencing.is_switching_off(cluster, name));
     for (name, identity, incarnation, may_run) in wanted {
         propose_admission(cluster, fx, now, name, identity, incarnation, may_run);
     }

@@ -2,8 +2,7 @@
 //!
 //! | question | file |
 //! | --- | --- |
-//! | **may this node take over?** | `permit` |
-//! | may it go on alone after its restart? | `resume` |
+//! | **may this node take over, or resume alone?** | `evidence`, `takeover`; the explanation in `waiting` |
 //! | does another machine use an address that is to be taken? | `address_probe` |
 //! | how does it come into an epoch? | `join`, `refused` |
 //! | two epochs meet: who gives way? | `split_brain`; of three and more `lost_epoch` |
@@ -11,14 +10,15 @@
 //! | its disk fails: may the other one have everything? | `give_way` |
 
 mod address_probe;
+pub(crate) mod evidence;
 pub(crate) mod give_way;
 mod join;
 mod lost_epoch;
-mod permit;
 pub(crate) mod refused;
-mod resume;
 pub(crate) mod rights;
 mod split_brain;
+mod takeover;
+mod waiting;
 
 use crate::agreement::Agreement;
 use crate::agreement::repeats::Repeats;
@@ -27,9 +27,9 @@ use crate::effects::Effects;
 use crate::epoch::address_probe::Ask;
 use crate::epoch::lost_epoch::LostEpochs;
 use crate::epoch::split_brain::{Met, Rival, Split};
+use crate::epoch::waiting::Waiting;
 use crate::fencing::Fencing;
 use crate::lease::Lease;
-use crate::peers::signs_of_life::SignOfLife;
 use crate::requests::Requests;
 use crate::resources::Resources;
 use hearth_cib::{Entry, Record};
@@ -49,36 +49,6 @@ pub(crate) struct Turn<'a> {
     pub lease: &'a mut Lease,
     pub fencing: &'a mut Fencing,
     pub fx: &'a mut Effects,
-}
-
-/// What a node waits for before it goes on.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Waiting {
-    /// In words, for people.
-    pub reason: String,
-    /// When time alone brings the answer.
-    pub until: Option<Timestamp>,
-    /// The reason says what to do if the other machine is off.
-    pub says_way_out: bool,
-    /// The reason is that a peer is heard and cannot be read.
-    pub for_refused: bool,
-}
-
-impl Waiting {
-    /// For something that time alone does not bring.
-    fn new(reason: String) -> Waiting {
-        Waiting { reason, until: None, says_way_out: false, for_refused: false }
-    }
-
-    /// For somebody who looks, whom the reason tells what to do then.
-    fn for_person(reason: String) -> Waiting {
-        Waiting { says_way_out: true, ..Waiting::new(reason) }
-    }
-
-    /// For a peer that shows that it lives.
-    fn for_peer(sign: SignOfLife) -> Waiting {
-        Waiting { for_refused: sign.is_refused, ..Waiting::for_person(sign.text) }
-    }
 }
 
 /// Which epoch this node is in, what it would take to go on alone, and who wants to be let in.

@@ -201,7 +201,7 @@ impl EpochState {
         if self.met.as_ref().is_none_or(|met| (&met.own, &met.theirs) != (&epoch, &theirs)) {
             self.met = Some(Met { own: epoch.clone(), theirs, won: None, told: false });
         }
-        let weight = turn.cluster.ledger.note("fork-weight").and_then(|note| note.parse().ok()).unwrap_or(0);
+        let weight = turn.cluster.ledger.fork_weight();
         let running =
             turn.cluster.ledger.record().map(|record| record.active_on(&turn.cluster.local).cloned().collect());
         // Who stops anyway has nothing to offer: if it won, the other side would stop as well.

@@ -13,6 +13,7 @@ mod word;
 
 use crate::cluster::Cluster;
 use crate::fencing::checks::Check;
+use crate::fencing::orders::fencing_turns;
 use crate::fencing::results::{Past, Told};
 use crate::fencing::right::FencingRight;
 use crate::lease::Lease;
@@ -244,12 +245,13 @@ impl Fencing {
             };
             return format!("{peer} is lost, and is fenced when the maintenance ends: {remedy}");
         }
-        // The peer is fenced only if it is off, so there is no turn to wait for.
-        let delay = match self.asks_to_start_alone(cluster, lease) {
-            true => Duration::ZERO,
-            false => lease.watchdog.fencing_delay(cluster, now, peer),
-        };
-        self.want(cluster, now, peer, delay, None);
+        self.want(cluster, now, peer, Duration::ZERO, None);
+        // No turn is waited for by an operator's command, or where the peer is fenced only if it is off.
+        let takes_turns = !self.ordered.contains_key(peer) && !self.asks_to_start_alone(cluster, lease);
+        let turns = fencing_turns(cluster, lease, now, peer).filter(|_| takes_turns);
+        if let Some((turns, wanted)) = turns.zip(self.fences.get_mut(peer)) {
+            wanted.fence.take_turns(turns);
+        }
         let way = format!("if it is off: `hearth node confirm-off {peer}`");
         if cluster.fence_levels(peer).is_empty() {
             return format!("{peer} is lost, and this node has no fence device for it; {way}");

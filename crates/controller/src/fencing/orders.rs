@@ -6,9 +6,9 @@ use crate::fencing::Fencing;
 use crate::fencing::results::{Past, Told};
 use crate::fencing::right::FencingRight;
 use crate::lease::Lease;
-use crate::lease::watchdog::Watchdog;
 use crate::resources::Resources;
 use crate::{Output, Severity};
+use hearth_fencer::{TurnInputs, Turns};
 use hearth_types::{FenceTask, Index, NodeName, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -138,22 +138,22 @@ impl Fencing {
     }
 }
 
-impl Watchdog {
-    /// R-PAIR-2: how long this node waits for the other one's orders to have had their effect. First is who reaches more,
-    /// then who runs more, then the name: two never have the same turn.
-    pub(super) fn fencing_delay(&self, cluster: &Cluster, now: Timestamp, peer: &NodeName) -> Duration {
-        let fencing = &cluster.config.cluster.fencing;
-        // At worst every device of it takes its time, and it notices the loss a deadtime later.
-        let worst = fencing.turn(peer, &cluster.local, self.pill_proves_after(cluster));
-        if worst.is_zero() {
-            return Duration::ZERO;
-        }
-        let worst = worst + cluster.config.cluster.timing.deadtime;
-        let (reached, total) = cluster.connectivity.pings(now, cluster.config.cluster.timing.lease());
-        let whole = cluster.connectivity.all_links_have_carrier() && (total == 0 || reached * 2 > total);
-        let weight = |node: &NodeName| cluster.ledger.record().map_or(0, |record| record.active_on(node).count());
-        let (own, theirs) = (weight(&cluster.local), weight(peer));
-        let first = own > theirs || (own == theirs && cluster.local < *peer);
-        worst * (2 * u32::from(!whole) + u32::from(!first))
-    }
+/// Returns this node's turns for fencing the other node of a pair (R-PAIR-2). `None` if the peer has no device for this node.
+pub(super) fn fencing_turns(cluster: &Cluster, lease: &Lease, now: Timestamp, peer: &NodeName) -> Option<Turns> {
+    let (settings, local) = (&cluster.config.cluster, &cluster.local);
+    let (timing, pill) = (&settings.timing, lease.watchdog.pill_proves_after(cluster));
+    let peer_needs = Some(settings.fencing.turn(peer, local, pill)).filter(|time| !time.is_zero())?;
+    // The peer computes nearly the same time, however late either node notices the loss.
+    let contact = cluster.members.peer(peer).map(|view| view.last_heard_at.min(view.heard_us_at));
+    let (reached, total) = cluster.connectivity.pings(now, timing.lease());
+    let weight = |node: &NodeName| cluster.record().map_or(0, |record| record.active_on(node).count());
+    let (own, theirs) = (weight(local), weight(peer));
+    Some(Turns::new(TurnInputs {
+        origin: contact.filter(|at| *at > Timestamp::ZERO).map_or(now, |at| at + timing.deadtime),
+        own_turn: settings.fencing.turn(local, peer, pill) + timing.deadtime,
+        peer_turn: peer_needs + timing.deadtime,
+        is_first: own > theirs || (own == theirs && local < peer),
+        is_connected: cluster.connectivity.all_links_have_carrier() && (total == 0 || reached * 2 > total),
+        tolerance: timing.lease(),
+    }))
 }

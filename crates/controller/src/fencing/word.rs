@@ -1,10 +1,12 @@
 //! What the word of a fence device is worth: whether what was heard of the machine speaks against it (R-TAKE-1).
 
 use crate::cluster::Cluster;
+use crate::fencing::results::Past;
 use crate::fencing::{Fencing, Wanted};
 use hearth_cib::Record;
 use hearth_config::FenceKind;
-use hearth_types::{Incarnation, Index, NodeName, ResourceId, Timestamp};
+use hearth_fencer::Fence;
+use hearth_types::{Index, NodeName, ResourceId, Timestamp};
 
 impl Cluster {
     /// Whether the word is that of a shared disk. A machine that read its pill from no disk was not reset while the others
@@ -67,9 +69,13 @@ impl Fencing {
         Some(format!("{} {say} that it was switched off", names.join(" and ")))
     }
 
-    /// Whether a device has turned that run of a machine off: what is still heard of it was said before.
-    pub(crate) fn was_turned_off(&self, cluster: &Cluster, node: &NodeName, run: Incarnation) -> bool {
-        self.fences.get(node).is_some_and(|wanted| wanted.run == Some(run) && cluster.is_not_denied(node, wanted))
+    /// Returns true if a command to switch the node off is under way, or has succeeded since its last packet. Such a node is
+    /// not admitted, because it would lose power while it starts resources.
+    pub(crate) fn is_switching_off(&self, cluster: &Cluster, node: &NodeName) -> bool {
+        let is_under_way = |fence: &Fence| fence.confirmed().is_none() && (fence.is_running() || fence.is_in_part());
+        let mut fenced_at = self.past.iter().filter(|past| past.node == *node).filter_map(Past::fenced_at);
+        self.fences.get(node).is_some_and(|wanted| is_under_way(&wanted.fence))
+            || fenced_at.any(|at| cluster.heard_at(node).is_some_and(|heard_at| heard_at <= at))
     }
 
     /// Whether a device has confirmed its order, and the machine stated after it was given that something runs there.

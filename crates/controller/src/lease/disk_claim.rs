@@ -17,9 +17,6 @@ use hearth_wire::{Heartbeat, Tiebreaker as Named};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// Note of what the other machine's heartbeats say of its watchdog.
-const WATCHDOG: &str = "hint-peer-watchdog";
-
 /// What is wanted of the disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TiebreakerOrder {
@@ -180,7 +177,7 @@ impl Cluster {
         let claimed = self.members.peer(other).filter(|_| known)?.last_heartbeat.as_ref();
         let millis = match claimed.map(|claimed| claimed.watchdog.as_ref()) {
             Some(stated) => stated.filter(|armed| !crate::lease::watchdog::is_software(armed))?.timeout_ms,
-            None => match self.remembered_watchdog(other) {
+            None => match self.ledger.peer_watchdog(other) {
                 Some(stated) => stated?,
                 None => record?.nodes.get(other)?.watchdog_ms?,
             },
@@ -196,16 +193,9 @@ impl Cluster {
         }
         let armed = heartbeat.watchdog.as_ref().filter(|armed| !crate::lease::watchdog::is_software(armed));
         let millis = armed.map(|armed| armed.timeout_ms);
-        if millis != self.remembered_watchdog(&heartbeat.from).flatten() {
-            // A value of our own types always serialises.
-            self.ledger.set_note(WATCHDOG, &serde_json::to_string(&(&heartbeat.from, millis)).unwrap_or_default());
+        if millis != self.ledger.peer_watchdog(&heartbeat.from).flatten() {
+            self.ledger.set_peer_watchdog(&heartbeat.from, millis);
         }
-    }
-
-    /// What it said last, to whatever run; none: nothing was heard of it.
-    fn remembered_watchdog(&self, other: &NodeName) -> Option<Option<u32>> {
-        let (node, millis): (NodeName, Option<u32>) = serde_json::from_str(self.ledger.note(WATCHDOG)?).ok()?;
-        (node == *other).then_some(millis)
     }
 
     /// When the other machine's watchdog must have reset it: `timeout` after its last right to anything (section 5).

@@ -3,7 +3,6 @@
 use crate::cluster::Cluster;
 use crate::lease::Lease;
 use crate::peers::vouches::Revoked;
-use crate::peers::wire_version::GIVEN_UP;
 use crate::resources::Resources;
 use hearth_types::{Index, NodeName, Timestamp};
 use hearth_wire::{Heartbeat, NodeStatus, PeerReport, Revocation, Statement};
@@ -90,7 +89,7 @@ impl Lease {
         else {
             return;
         };
-        cluster.ledger.set_note(GIVEN_UP, &record.wire_version.to_string());
+        cluster.ledger.set_refused_version(Some(record.wire_version));
         cluster.ledger.give_up_epoch();
         let mut shadow = record;
         shadow.assignments.clear();

@@ -47,7 +47,7 @@ impl Cluster {
 
     /// A sole voter that, as it persisted, has not heard the other machine since it went on alone (R-MEM-8).
     pub(crate) fn may_resume_alone(&self) -> bool {
-        self.ledger.is_sole() && self.ledger.note("heard-other") != Some("yes")
+        self.ledger.is_sole() && !self.ledger.has_heard_peer()
     }
 }
 

@@ -92,11 +92,11 @@ impl Node {
         self.fx.beat_now = true;
         self.epoch.hand_over_to_all(&mut self.cluster, &self.resources, now);
         self.cluster.forget_given_up();
-        self.cluster.forget_other_files();
+        self.cluster.ledger.set_mismatched_config(None);
         self.cluster.rollback.forgot = None;
         if voters.len() == 1 && voters[0] == self.cluster.local {
             self.lease.confirmed = true;
-            self.cluster.ledger.set_note("heard-other", "");
+            self.cluster.ledger.set_heard_peer(false);
         }
     }
 

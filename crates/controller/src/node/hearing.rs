@@ -3,7 +3,6 @@
 use crate::agreement::message::PeerMessage;
 use crate::lease::Participation;
 use crate::node::Node;
-use crate::peers::connectivity::OWN_PINGS;
 use crate::peers::heartbeat::says_the_same;
 use crate::{Output, Severity};
 use hearth_ledger::{LedgerMessage, Relation};
@@ -66,7 +65,7 @@ impl Node {
         if let Some(address) = source.filter(|_| self.cluster.is_direct(link))
             && self.cluster.connectivity.member_speaks_from(now, &heartbeat.from, address)
         {
-            self.cluster.ledger.set_note(OWN_PINGS, &self.cluster.connectivity.members_in_words());
+            self.cluster.ledger.set_node_addresses(self.cluster.connectivity.node_addresses());
         }
         if known != Some(heartbeat.incarnation) || !self.agreement.channels.contains_key(&heartbeat.from) {
             self.agreement.open_channel(&self.cluster, &heartbeat.from, heartbeat.incarnation);
@@ -223,7 +222,7 @@ impl Node {
     }
 
     /// Another machine answers for an address. If it was taken here a moment ago, because nobody did, it goes: who has it was
-    /// not asked (R-TAKE-6). And if it is the peer's, by the record, if there is one, and by its hardware, that one lives.
+    /// not asked (R-TAKE-6). An answer that may come from the peer is a sign of life (R-MEM-6).
     pub(super) fn heed_answer(&mut self, now: Timestamp, resource: &ResourceId, hardware: &str) {
         if self.cluster.connectivity.wire.has_just_taken(now, resource)
             && self.lease.held_addresses(&self.resources).contains(resource)
@@ -234,13 +233,13 @@ impl Node {
             self.fx.out.push(Output::GateShut { resources: vec![resource.clone()] });
             self.end_addresses(now, vec![resource.clone()]);
         }
-        let its = |peer: &NodeName| {
-            self.cluster.connectivity.wire.is_of(peer, hardware)
-                && self.fencing.fencing_confirmation(&self.cluster, peer).is_none()
-        };
-        let Some(peer) = self.cluster.peer().filter(its) else { return };
-        // Who begins without a record does not know what the peer ran.
-        if self.cluster.ledger.record().is_none_or(|record| record.flag(resource, &peer).is_some()) {
+        let Some(peer) = self.cluster.peer() else { return };
+        // Unless its cluster state is known to be current, this node cannot tell which addresses the peer holds, or on which
+        // interface.
+        let is_flagged = || self.cluster.record().is_some_and(|record| record.flag(resource, &peer).is_some());
+        let may_be_peer =
+            !self.lease.confirmed || (self.cluster.connectivity.wire.is_of(&peer, hardware) && is_flagged());
+        if may_be_peer && self.fencing.fencing_confirmation(&self.cluster, &peer).is_none() {
             // Its gate lets only a daemon that runs answer for longer than a lease.
             let silence = self.cluster.silence();
             self.cluster.members.serves(now, &peer, silence);

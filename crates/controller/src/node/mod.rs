@@ -322,7 +322,8 @@ impl Node {
             self.fencing.fencing_confirmation(cluster, peer).is_some()
         });
         let (epoch, mut turn) = self.epoch_turn(now);
-        if epoch.judge_permit(&mut turn) {
+        epoch.advance_epoch(&mut turn);
+        if epoch.evaluate_takeover(&mut turn) {
             self.drain_ledger(now);
         }
         self.epoch.explain_waiting(&self.cluster, now);

@@ -283,6 +283,10 @@ impl Node {
     fn change_list(&mut self, now: Timestamp, before: &[NodeName]) {
         let after = self.cluster.config.cluster.nodes.clone();
         self.cluster.unlisted.changed_at = now;
+        if after.len() == 2 {
+            // Silence under the rules of a larger cluster is no evidence for a takeover by those of a pair.
+            self.cluster.members.listen_anew(now);
+        }
         for name in before.iter().filter(|name| !after.contains(name)) {
             self.agreement.close_channel(name);
             self.cluster.leaving.remove(name);

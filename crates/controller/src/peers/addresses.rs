@@ -8,8 +8,6 @@ use std::net::IpAddr;
 
 /// Addresses that are remembered of a peer: one a medium, and some that it changed.
 const PEER_ADDRESSES_MAX: usize = 16;
-/// Name of the note that keeps where the other one of two machines spoke from.
-const ADDRESSES: &str = "hint-peer-addresses";
 
 impl Cluster {
     /// Whether packets of that peer came from there, and of no other: one that somebody sends again from elsewhere makes no
@@ -33,17 +31,12 @@ impl Cluster {
         })
     }
 
-    fn remembered_addresses(&self, peer: &NodeName) -> BTreeSet<IpAddr> {
-        let note = self.ledger.note(ADDRESSES).and_then(|text| serde_json::from_str(text).ok());
-        note.filter(|(node, _): &(NodeName, _)| node == peer).map(|(_, addresses)| addresses).unwrap_or_default()
-    }
-
     /// Addresses at which a peer can be asked: those of ha.cf and those that its packets came from, in this run or, if it was
     /// not heard since, before.
     pub(crate) fn addresses_to_ask(&self, peer: &NodeName) -> Vec<IpAddr> {
         let seen = match self.peer_addresses.get(peer) {
             Some(seen) => seen.clone(),
-            None => self.remembered_addresses(peer),
+            None => self.ledger.peer_addresses(peer),
         };
         self.written_addresses().chain(seen).collect::<BTreeSet<IpAddr>>().into_iter().collect()
     }
@@ -74,9 +67,7 @@ impl Cluster {
         let unwritten = !self.written_addresses().any(|written| written == address);
         if unwritten && self.peer().as_ref() == Some(&node) {
             let seen = self.addresses_of(&node);
-            // A value of our own types always serialises.
-            let text = serde_json::to_string(&(node, seen)).unwrap_or_default();
-            self.ledger.set_note(ADDRESSES, &text);
+            self.ledger.set_peer_addresses(&node, &seen);
         }
     }
 }

@@ -41,7 +41,7 @@ impl Cluster {
     /// Notes durably that the other machine was heard since this sole epoch was founded (R-MEM-8).
     pub(crate) fn heard_other(&mut self) {
         if self.ledger.is_sole() {
-            self.ledger.set_note("heard-other", "yes");
+            self.ledger.set_heard_peer(true);
         }
     }
 

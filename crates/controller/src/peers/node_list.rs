@@ -18,8 +18,6 @@ use std::time::Duration;
 
 /// Strangers that are remembered at once: whoever holds the key could make up any number of names.
 const STRANGERS_MAX: usize = 8;
-/// Name of the note that says the peer's ha.cf differed from ours. It holds the digest that ours had then.
-const OTHER_FILES: &str = "other-files";
 
 /// Who is heard and not named here, and who hears us and does not name us. Nothing follows from either but that people are
 /// told: it may be a recording.
@@ -102,25 +100,11 @@ impl Cluster {
         Entry::Configure { model, digest: self.digest.1, nodes }
     }
 
-    /// R-LEDGER-4: two machines by this file, and more by what is agreed: maintenance must not turn three into a pair that
-    /// goes on alone.
-    pub(crate) fn is_no_pair(&self) -> bool {
-        self.ledger.record().is_some_and(|record| record.node_order.len() > 2)
-    }
-
-    /// Why a node without a record is no pair with that peer, whatever ha.cf says: it was heard in an epoch in which others
-    /// vote, too, and they go on by their majority and ask neither disk nor ping node.
-    pub(crate) fn votes_with_others(&self, peer: &NodeName) -> Option<String> {
-        let claimed = self.members.peer(peer)?.last_heartbeat.as_ref().filter(|_| self.ledger.has_no_epoch())?;
-        let is_other = |name: &&NodeName| **name != self.local && !self.config.cluster.nodes.contains(name);
-        let others: Vec<&str> = claimed.voters.iter().filter(is_other).map(NodeName::as_str).collect();
-        (!others.is_empty()).then(|| {
-            format!(
-                "{peer} is in a cluster with {}, which ha.cf does not name here; make ha.cf the same on every node, then \
-                 restart hearthd here",
-                others.join(", ")
-            )
-        })
+    /// Returns the voters in the peer's newest heartbeat that ha.cf does not name here.
+    pub(crate) fn unlisted_voters(&self, peer: &NodeName) -> Vec<&str> {
+        let heartbeat = self.members.peer(peer).and_then(|peer| peer.last_heartbeat.as_ref());
+        let voters = heartbeat.into_iter().flat_map(|heartbeat| &heartbeat.voters);
+        voters.filter(|name| !self.config.cluster.nodes.contains(name)).map(NodeName::as_str).collect()
     }
 
     /// Writes down that the other one of two goes by another ha.cf, by its own heartbeat or by that of a stranger that hears
@@ -132,40 +116,13 @@ impl Cluster {
         let Protocol::Pair(peer) = self.protocol() else { return };
         let mut with = heartbeat.peers.iter().map(|report| &report.node).chain(&heartbeat.voters);
         if heartbeat.from == *peer || with.any(|name| name == peer) {
-            self.ledger.set_note(OTHER_FILES, &self.digest.0.to_string());
+            self.ledger.set_mismatched_config(Some(self.digest.0));
         }
     }
 
-    /// An epoch has begun here: from now on the record says who is there.
-    pub(crate) fn forget_other_files(&mut self) {
-        if self.ledger.note(OTHER_FILES).is_some() {
-            self.ledger.set_note(OTHER_FILES, "");
-        }
-    }
-
-    /// Why a node without a record does not go on alone by this ha.cf: by another one the peer may found an epoch with a third
-    /// machine, and ask nobody (R-JOIN-2).
-    pub(crate) fn has_other_files(&self, peer: &NodeName) -> Option<String> {
-        let differed = self.ledger.note(OTHER_FILES).and_then(|digest| digest.parse().ok()) == Some(self.digest.0);
-        (differed && self.ledger.has_no_epoch()).then(|| {
-            format!(
-                "{peer} was heard with another ha.cf, and may run with other nodes; make ha.cf the same on every node and start \
-                 hearthd there; if it is off: `hearth node confirm-off {peer}`"
-            )
-        })
-    }
-
-    /// Why a node without a record may not rely on the disk lock: the peer was heard in an epoch, and has gone on by our word
-    /// that nothing runs here. It needs no claim for that, and does not stop when it cannot reach the disk.
-    pub(crate) fn relies_on_our_word(&self, peer: &NodeName) -> Option<String> {
-        let no_record = self.ledger.has_no_epoch() && self.config.cluster.tiebreaker_disk.is_some();
-        let claimed = self.members.peer(peer)?.last_heartbeat.as_ref().filter(|_| no_record)?;
-        claimed.epoch.is_some().then(|| {
-            format!(
-                "this node has no saved state, and {peer} was heard since it started and may run alone; if {peer} is off: \
-                 `hearth node confirm-off {peer}`; if not: start hearthd there"
-            )
-        })
+    /// Returns true if the peer was heard with a ha.cf that differs from the current one here (R-JOIN-2).
+    pub(crate) fn peer_had_other_files(&self) -> bool {
+        self.ledger.mismatched_config() == Some(self.digest.0)
     }
 
     /// Of a sole voter: whether every other machine that could have gone on, by what is agreed, is heard, and knows of no epoch
@@ -278,9 +235,11 @@ impl Cluster {
     pub(crate) fn list_note(&self) -> Option<String> {
         let (new, gone) = self.list_differs(self.ledger.record())?;
         if gone.is_empty() {
+            let is_pair = self.other_of_two().is_some();
+            let risk = if is_pair { " Until it is, this node does not take over." } else { "" };
             return Some(format!(
-                "{} is in ha.cf here, but not a member yet. Make ha.cf the same on every node, run `hearth reload` on each, and \
-                 start hearthd on all of them.",
+                "{} is in ha.cf here, but not a member yet.{risk} Make ha.cf the same on every node, run `hearth reload` on \
+                 each, and start hearthd on all of them. If the name is a mistake, remove it and run `hearth reload`.",
                 new.join(", ")
             ));
         }

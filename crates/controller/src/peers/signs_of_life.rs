@@ -11,7 +11,7 @@ use hearth_wire::RefusalKind;
 use std::net::IpAddr;
 
 /// Why a peer lives though no heartbeat of it counts.
-pub(crate) struct SignOfLife {
+pub(crate) struct IndirectSign {
     /// In words, with the way out.
     pub text: String,
     /// Its packets come and cannot be read ([`Cluster::refused_words`]).
@@ -64,23 +64,32 @@ impl Cluster {
     }
 
     /// Why a peer lives though no heartbeat of it counts; none: nothing says so.
-    pub(crate) fn sign_of_life(&self, now: Timestamp, peer: &NodeName) -> Option<SignOfLife> {
+    pub(crate) fn sign_of_life(&self, now: Timestamp, peer: &NodeName) -> Option<IndirectSign> {
         let way = format!("nothing is taken from {peer}; if it is off: `hearth node confirm-off {peer}`");
         if let Some(why) = self.refused_words(now, peer) {
-            return Some(SignOfLife { text: format!("{why}; {way}"), is_refused: true });
+            return Some(IndirectSign { text: format!("{why}; {way}"), is_refused: true });
+        }
+        if !self.members.is_serving(peer, now) {
+            return None;
         }
         let port = self.port();
-        self.members.is_serving(peer, now).then(|| SignOfLife {
-            text: format!(
-                "{peer} still answers for its addresses and its heartbeats do not arrive: port {port} is filtered. Let UDP \
-                 {port} through between the nodes; {way}"
+        let answers = match self.heard_at(peer) {
+            Some(_) => {
+                format!("{peer} still answers for its addresses and its heartbeats do not arrive: port {port} is")
+            }
+            None => format!(
+                "a machine answers for a virtual IP, and no heartbeats arrive from {peer}: if that machine is {peer}, port \
+                 {port} is"
             ),
+        };
+        Some(IndirectSign {
+            text: format!("{answers} filtered. Let UDP {port} through between the nodes; {way}"),
             is_refused: false,
         })
     }
 
     /// Why any peer lives though no heartbeat of it counts.
-    pub(crate) fn any_sign_of_life(&self, now: Timestamp) -> Option<SignOfLife> {
+    pub(crate) fn any_sign_of_life(&self, now: Timestamp) -> Option<IndirectSign> {
         self.members.peers().find_map(|(name, _)| self.sign_of_life(now, name))
     }
 

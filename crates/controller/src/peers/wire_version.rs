@@ -15,9 +15,6 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Durable note: the newest wire version of a record that this node had to give up because it cannot speak it.
-pub(crate) const GIVEN_UP: &str = "wire-given-up";
-
 /// How long every node must have spoken a newer version before a cluster that exists goes over to it: until then the old
 /// package can be put back.
 const TRIED: Duration = Duration::from_secs(15);
@@ -139,7 +136,7 @@ impl Cluster {
         }
         let alive = self.members.peers().filter(|(_, peer)| peer.is_alive());
         let heard = alive.filter_map(|(_, peer)| peer.last_heartbeat.as_ref()?.wire).max();
-        let version = heard.or_else(|| self.ledger.note(GIVEN_UP).and_then(|note| note.parse().ok()))?;
+        let version = heard.or_else(|| self.ledger.refused_version())?;
         (!self.speaks(version)).then_some(version)
     }
 
@@ -261,8 +258,8 @@ impl Cluster {
 
     /// An epoch whose record is spoken has begun here: what was given up before is over.
     pub(crate) fn forget_given_up(&mut self) {
-        if self.ledger.note(GIVEN_UP).is_some_and(|note| !note.is_empty()) && self.speaks(self.in_use()) {
-            self.ledger.set_note(GIVEN_UP, "");
+        if self.ledger.refused_version().is_some() && self.speaks(self.in_use()) {
+            self.ledger.set_refused_version(None);
         }
     }
 
@@ -283,7 +280,7 @@ impl Cluster {
         let own = self.own_refusal();
         if own != self.wire_versions.told {
             if let (Some(text), Some(version)) = (&own, self.kept_out_by()) {
-                self.ledger.set_note(GIVEN_UP, &version.to_string());
+                self.ledger.set_refused_version(Some(version));
                 let text = format!("This node is not a member: {text}.");
                 fx.events.record_cause(now, Severity::Error, "wire-refused", self.local.clone(), text);
             }

@@ -7,6 +7,7 @@ mod nodes;
 mod summary;
 
 use crate::cluster::Cluster;
+use crate::epoch::evidence::policy;
 use crate::resources::Resources;
 use crate::view::View;
 use hearth_cib::{Failure, Record};
@@ -45,7 +46,7 @@ impl View<'_> {
     /// One sentence on what the permits do not protect from (R-PAIR-4).
     fn protection(&self, now: Timestamp) -> String {
         let nodes = self.cluster.config.cluster.nodes.len();
-        let sentence = hearth_fencer::protection(self.cluster.policy(), nodes, self.cluster.starts_alone());
+        let sentence = hearth_fencer::protection(policy(self.cluster), nodes, self.cluster.starts_alone());
         let trouble = self.fencing.fence_trouble(self.cluster, now).or_else(|| self.lease.disk_claim.note());
         trouble.map_or(sentence.clone(), |trouble| format!("{sentence} {trouble}"))
     }

@@ -13,8 +13,8 @@ use crate::resources::copies::Notices;
 use crate::resources::node_attributes::Told;
 use hearth_cib::{Entry, Record, Report, ReportKind};
 use hearth_executor::{Context, Executor, ExecutorInput, ExecutorOutput, NoteKind, OutgoingReport, Policy, Rights};
-use hearth_ledger::Ledger;
-use hearth_types::{Admission, AssignmentId, EpochName, Incarnation, NodeName, ResourceId, ResourceSpec, Timestamp};
+use hearth_ledger::SpentAssignments;
+use hearth_types::{Admission, EpochName, Incarnation, NodeName, ResourceId, ResourceSpec, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,17 +85,6 @@ impl Resources {
     }
 }
 
-/// Up to which assignment each resource was given back.
-type Spent = BTreeMap<ResourceId, AssignmentId>;
-
-/// Name of the note that keeps them.
-const SPENT: &str = "spent";
-
-/// What was given back for good by this node, and in which epoch; none where nothing was.
-pub(crate) fn spent_before(ledger: &Ledger) -> Option<(EpochName, Spent)> {
-    ledger.note(SPENT).and_then(|text| serde_json::from_str(text).ok())
-}
-
 impl Cluster {
     pub(crate) fn executor_policy(&self) -> Policy {
         Policy { stop_all_on_loss: true, lifetime: Some(self.lifetime()) }
@@ -129,15 +118,15 @@ impl Cluster {
             return false;
         }
         let Some(record) = self.ledger.record() else { return false };
-        let (epoch, mut spent) = spent_before(&self.ledger)
+        let (epoch, mut spent) = self
+            .ledger
+            .spent_assignments()
             .filter(|(epoch, _)| record.descends_from(epoch))
-            .unwrap_or_else(|| (record.epoch.clone(), Spent::new()));
+            .unwrap_or_else(|| (record.epoch.clone(), SpentAssignments::new()));
         spent.retain(|id, _| record.spec(id).is_some());
         let newest = spent.entry(report.resource.clone()).or_insert(report.upto);
         *newest = report.upto.max(*newest);
-        // A value of our own types always serialises.
-        let text = serde_json::to_string(&(epoch, spent)).unwrap_or_default();
-        self.ledger.set_note(SPENT, &text);
+        self.ledger.set_spent_assignments(&epoch, &spent);
         !self.ledger.is_dc()
     }
 

@@ -122,7 +122,7 @@ impl Ledger {
     }
 
     /// A note that survives the daemon.
-    pub fn note(&self, key: &str) -> Option<&str> {
+    pub(crate) fn note(&self, key: &str) -> Option<&str> {
         self.durable.notes.get(key).map(String::as_str)
     }
 

@@ -47,9 +47,6 @@ struct Target {
     addresses: Vec<IpAddr>,
 }
 
-/// Name of the note that keeps which targets are machines of the cluster.
-pub(crate) const OWN_PINGS: &str = "hint-own-pings";
-
 /// Facts of this machine's own network.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Connectivity {
@@ -153,14 +150,12 @@ impl Connectivity {
 
     /// Targets that machines of the cluster speak from, to be written down: one that is gone is heard no more, and its silence
     /// would count.
-    pub(crate) fn members_in_words(&self) -> String {
-        // A value of our own types always serialises.
-        serde_json::to_string(&self.members).unwrap_or_default()
+    pub(crate) fn node_addresses(&self) -> &BTreeMap<IpAddr, NodeName> {
+        &self.members
     }
 
     /// What the run before wrote down.
-    pub(crate) fn recall_members(&mut self, text: &str) {
-        let members: BTreeMap<IpAddr, NodeName> = serde_json::from_str(text).unwrap_or_default();
+    pub(crate) fn recall_members(&mut self, members: BTreeMap<IpAddr, NodeName>) {
         self.members = members.into_iter().filter(|(_, node)| self.nodes.contains(node)).collect();
         self.leave_out_members();
     }

@@ -1,0 +1,163 @@
+//! Collects the inputs of `hearth_fencer::decide` from the other parts. Nothing here decides or changes anything.
+
+use crate::cluster::Cluster;
+use crate::epoch::EpochState;
+use crate::fencing::Fencing;
+use crate::lease::Lease;
+use hearth_fencer::{
+    ClusterSize, DiskLock, HostProbe, LocalFault, OtherRules, PeerEvidence, Pings, Policy, SignOfLife, Situation,
+};
+use hearth_membership::Liveness;
+use hearth_types::{NodeName, PermitKind, Timestamp};
+use std::time::Duration;
+
+/// Returns the protection that ha.cf configures. A tiebreaker has no effect on a single node.
+pub(crate) fn policy(cluster: &Cluster) -> Policy {
+    let settings = &cluster.config.cluster;
+    let has_peer = settings.nodes.len() > 1;
+    Policy {
+        fencing: settings.fencing.is_configured(),
+        tiebreaker_ping: has_peer && settings.permits.tiebreaker_ping,
+        tiebreaker_disk: has_peer && settings.tiebreaker_disk.is_some(),
+        unfenced: settings.permits.unfenced,
+    }
+}
+
+impl EpochState {
+    /// Returns why this node needs a takeover decision. `None` if it is working with its peer, is running alone with
+    /// nothing left to take over, or is not one of a pair.
+    pub(super) fn situation(&self, cluster: &Cluster, lease: &Lease) -> Option<Situation> {
+        if cluster.may_resume_alone() && !lease.confirmed {
+            return Some(Situation::Reboot);
+        }
+        let peer = cluster.only_other()?;
+        let Some(record) = cluster.record() else { return Some(Situation::FirstStart) };
+        if !lease.confirmed {
+            Some(Situation::Survivor)
+        } else if cluster.members.is_alive(&peer) && !self.has_resigned(cluster) {
+            None
+        } else if cluster.ledger.is_sole() {
+            record.active_on(&peer).next().map(|_| Situation::LostAgain)
+        } else {
+            Some(Situation::Survivor)
+        }
+    }
+
+    /// Returns what this node knows about its peer. After a reboot there may be no single peer.
+    pub(super) fn evidence(
+        &self,
+        cluster: &Cluster,
+        lease: &Lease,
+        fencing: &Fencing,
+        situation: Situation,
+        now: Timestamp,
+    ) -> PeerEvidence {
+        let (members, timing) = (&cluster.members, &cluster.config.cluster.timing);
+        let other = cluster.only_other();
+        let peer = other.as_ref();
+        let lost_at = match (situation, peer) {
+            // A peer that has taken over is heard at once, so initdead is not waited for.
+            (Situation::Reboot, Some(peer)) => members.silent_since(peer) + timing.deadtime,
+            (_, Some(peer)) => members.lost_at(peer),
+            (_, None) => members.started_at() + timing.deadtime,
+        };
+        let sign_of_life = match peer.and_then(|peer| members.peer(peer)).map(|view| view.liveness) {
+            Some(Liveness::Alive) => Some(SignOfLife::Heartbeat),
+            Some(Liveness::OneWay) => Some(SignOfLife::OneWayHeartbeat),
+            _ => cluster.any_sign_of_life(now).map(|_| SignOfLife::Indirect),
+        };
+        PeerEvidence {
+            local_fault: local_fault(cluster, lease),
+            size: cluster_size(cluster),
+            released: self.has_resigned(cluster),
+            sign_of_life,
+            lost_at,
+            fenced: peer.is_some_and(|peer| fencing.fencing_confirmation(cluster, peer).is_some()),
+            other_rules: peer.and_then(|peer| other_rules(cluster, fencing, situation, peer)),
+            pings: pings(cluster, now),
+            host: peer.map_or(HostProbe::NoAddress, |peer| self.host_probe(cluster, peer, now)),
+            lock: peer.and_then(|peer| disk_lock(cluster, lease, peer, now)),
+        }
+    }
+
+    fn host_probe(&self, cluster: &Cluster, peer: &NodeName, now: Timestamp) -> HostProbe {
+        let lease = cluster.config.cluster.timing.lease();
+        match self.peer_answered.get(peer).map(|at| *at + lease) {
+            Some(until) if now < until => HostProbe::Answering { until },
+            _ if cluster.addresses_to_ask(peer).is_empty() => HostProbe::NoAddress,
+            _ if self.peer_asked_since.is_some_and(|at| now.since(at) >= cluster.silence()) => HostProbe::Silent,
+            _ => HostProbe::Pending,
+        }
+    }
+
+    /// Returns true if the other voter has reported that it no longer votes in this epoch.
+    pub(crate) fn has_resigned(&self, cluster: &Cluster) -> bool {
+        self.resigned.as_ref().is_some_and(|epoch| Some(epoch) == cluster.ledger.epoch())
+    }
+}
+
+/// Returns the most serious fault of this node.
+fn local_fault(cluster: &Cluster, lease: &Lease) -> Option<LocalFault> {
+    let faults = [
+        (cluster.disk_failed.is_some(), LocalFault::CannotWrite),
+        (lease.is_suspended(), LocalFault::Listening),
+        (cluster.own_refusal().is_some(), LocalFault::VersionRefused),
+        (cluster.shutdown.is_some(), LocalFault::ShuttingDown),
+        (lease.is_cut_off(cluster), LocalFault::Isolated),
+    ];
+    faults.into_iter().find_map(|(applies, fault)| applies.then_some(fault))
+}
+
+fn cluster_size(cluster: &Cluster) -> ClusterSize {
+    if cluster.record().is_some_and(|record| record.node_order.len() > 2) {
+        ClusterSize::MoreAgreed
+    } else if cluster.peer().is_none() {
+        ClusterSize::MoreConfigured
+    } else {
+        ClusterSize::Pair
+    }
+}
+
+fn other_rules(cluster: &Cluster, fencing: &Fencing, situation: Situation, peer: &NodeName) -> Option<OtherRules> {
+    let policy = policy(cluster);
+    let rules = match situation {
+        Situation::Survivor | Situation::LostAgain => return None,
+        Situation::FirstStart => {
+            let heartbeat = cluster.members.peer(peer).and_then(|view| view.last_heartbeat.as_ref());
+            let was_in_epoch = heartbeat.is_some_and(|heartbeat| heartbeat.epoch.is_some());
+            vec![
+                (!cluster.unlisted_voters(peer).is_empty(), OtherRules::OtherVoters),
+                (cluster.peer_had_other_files(), OtherRules::OtherConfiguration),
+                (policy.tiebreaker_disk && was_in_epoch, OtherRules::NeedsNoLock),
+            ]
+        }
+        Situation::Reboot => {
+            let permit = cluster.record().and_then(|record| record.permit);
+            let by_tiebreaker = matches!(permit, Some(PermitKind::Tiebreaker | PermitKind::Watchdog));
+            let is_manual = !(cluster.has_tiebreaker() || policy.unfenced || policy.fencing);
+            vec![
+                (by_tiebreaker && is_manual, OtherRules::TiebreakerRemoved),
+                (fencing.may_have_started_alone(cluster, peer), OtherRules::StartsAlone),
+            ]
+        }
+    };
+    rules.into_iter().find_map(|(applies, rules)| applies.then_some(rules))
+}
+
+fn pings(cluster: &Cluster, now: Timestamp) -> Pings {
+    let lease = cluster.config.cluster.timing.lease();
+    match cluster.connectivity.pings(now, lease) {
+        (reached, total) if reached * 2 <= total => Pings::Minority,
+        _ => Pings::Majority { stable_at: now + lease.saturating_sub(cluster.connectivity.favoured_for(now, lease)) },
+    }
+}
+
+fn disk_lock(cluster: &Cluster, lease: &Lease, peer: &NodeName, now: Timestamp) -> Option<DiskLock> {
+    cluster.config.cluster.tiebreaker_disk.as_ref()?;
+    let since = lease.claimed_since(cluster, now).ok()?;
+    let reset = if lease.confirmed { Duration::ZERO } else { cluster.unheard_is_reset_within(peer) };
+    Some(DiskLock {
+        lease_expires_at: since + cluster.claim_wait(peer).max(reset),
+        reset_at: cluster.watchdog_of(peer).map(|timeout| cluster.reset_beyond_doubt_at(peer, timeout, since)),
+    })
+}

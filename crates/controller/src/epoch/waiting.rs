@@ -1,0 +1,171 @@
+//! The explanation of a takeover decision, for the status and the log.
+
+use crate::cluster::Cluster;
+use crate::fencing::Fencing;
+use crate::lease::Lease;
+use crate::peers::signs_of_life::IndirectSign;
+use hearth_fencer::{Evidence, LocalFault, OtherRules, SignOfLife, Uncleared, WaitReason};
+use hearth_types::{NodeName, PermitKind, Timestamp};
+use serde::{Deserialize, Serialize};
+
+/// What a node is waiting for before it continues.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Waiting {
+    /// The explanation for operators.
+    pub reason: String,
+    /// When time alone may end the wait.
+    pub until: Option<Timestamp>,
+    /// The explanation says what to do if the peer is off.
+    pub says_way_out: bool,
+    /// The cause is that the peer's packets are refused.
+    pub for_refused: bool,
+}
+
+impl Waiting {
+    pub(super) fn new(reason: String) -> Waiting {
+        Waiting { reason, until: None, says_way_out: false, for_refused: false }
+    }
+
+    /// Creates a wait whose explanation includes the remedy.
+    fn with_remedy(reason: String) -> Waiting {
+        Waiting { says_way_out: true, ..Waiting::new(reason) }
+    }
+
+    pub(super) fn for_sign(sign: IndirectSign) -> Waiting {
+        Waiting { for_refused: sign.is_refused, ..Waiting::with_remedy(sign.text) }
+    }
+
+    /// Explains why this node does not take over from `peer`. `None` where the status reports the cause elsewhere.
+    pub(super) fn for_reason(
+        cluster: &Cluster,
+        lease: &Lease,
+        now: Timestamp,
+        peer: &NodeName,
+        reason: WaitReason,
+    ) -> Option<Waiting> {
+        let text = match reason {
+            WaitReason::Local(LocalFault::CannotWrite | LocalFault::Listening | LocalFault::ShuttingDown) => {
+                return None;
+            }
+            WaitReason::Local(LocalFault::VersionRefused) => cluster.own_refusal()?,
+            WaitReason::Local(LocalFault::Isolated) => {
+                "no interface of this node has a carrier; plug in its cables".to_owned()
+            }
+            WaitReason::NotAPair => "the nodes in ha.cf here differ from the members of the cluster".to_owned(),
+            WaitReason::Alive(SignOfLife::Heartbeat) => format!("{peer} is alive, so nothing is decided without it"),
+            WaitReason::Alive(SignOfLife::OneWayHeartbeat) => {
+                format!("{peer} is alive but does not hear this node, so it keeps its groups")
+            }
+            WaitReason::Alive(SignOfLife::Indirect) => return cluster.any_sign_of_life(now).map(Waiting::for_sign),
+            WaitReason::NotLostYet => format!("{peer} is not heard, and is still waited for"),
+            WaitReason::OtherRules(rules) => return Some(Waiting::for_other_rules(cluster, peer, rules)),
+            WaitReason::TooFewPings => {
+                let (reached, total) = cluster.connectivity.pings(now, cluster.config.cluster.timing.lease());
+                format!("{peer} is lost, and only {reached} of {total} ping targets answer this node")
+            }
+            WaitReason::PingsUnstable => format!("{peer} is lost, and the ping targets have only just begun to answer"),
+            WaitReason::HostAnswers => format!(
+                "{peer} sends no heartbeat, but an address of it still answers: start hearthd there, or switch that \
+                 machine off"
+            ),
+            WaitReason::ProbingHost => format!("this node is still checking whether the addresses of {peer} answer"),
+            WaitReason::NoLock => format!("{peer} is lost, and {}", lease.claimed_since(cluster, now).err()?),
+            WaitReason::LeaseNotExpired => {
+                format!("{peer} is lost and this node holds the disk lock, but {peer} may not have stopped yet")
+            }
+            WaitReason::Manual => {
+                return Some(Waiting::with_remedy(format!(
+                    "{peer} is lost, and `unfenced_takeover no` leaves the decision to you; if it is off: `hearth node \
+                     confirm-off {peer}`; if not: start hearthd there"
+                )));
+            }
+        };
+        Some(Waiting::new(text))
+    }
+
+    fn for_other_rules(cluster: &Cluster, peer: &NodeName, rules: OtherRules) -> Waiting {
+        let confirm = format!("`hearth node confirm-off {peer}`");
+        Waiting::with_remedy(match rules {
+            OtherRules::OtherVoters => format!(
+                "{peer} is in a cluster with {}, which ha.cf does not name here; make ha.cf the same on every node, then \
+                 restart hearthd here",
+                cluster.unlisted_voters(peer).join(", ")
+            ),
+            OtherRules::OtherConfiguration => format!(
+                "{peer} was heard with another ha.cf, and may run with other nodes; make ha.cf the same on every node and \
+                 start hearthd there; if it is off: {confirm}"
+            ),
+            OtherRules::NeedsNoLock => format!(
+                "this node has no saved state, and {peer} was heard since it started and may run alone; if {peer} is off: \
+                 {confirm}; if not: start hearthd there"
+            ),
+            OtherRules::TiebreakerRemoved => format!(
+                "ha.cf no longer names the tiebreaker, which {peer} may have used since; start {peer}, \
+                 restart hearthd here with the previous ha.cf, or if {peer} is off: {confirm}"
+            ),
+            OtherRules::StartsAlone => format!(
+                "{peer} may have done so since, and no fence device says that it is off; start {peer}, or if it is off: \
+                 {confirm}"
+            ),
+        })
+    }
+
+    /// Explains why a node that ran alone before its restart does not resume yet.
+    pub(super) fn after_reboot(
+        cluster: &Cluster,
+        lease: &Lease,
+        now: Timestamp,
+        reason: WaitReason,
+    ) -> Option<Waiting> {
+        let peer = cluster.only_other().unwrap_or_else(|| NodeName::new("another node"));
+        let waiting = Waiting::for_reason(cluster, lease, now, &peer, reason)?;
+        Some(match reason {
+            WaitReason::Local(LocalFault::VersionRefused) | WaitReason::Alive(SignOfLife::Indirect) => waiting,
+            WaitReason::Local(LocalFault::Isolated) | WaitReason::NotLostYet => Waiting::new(
+                "this node ran alone before its restart, and the peer may have taken over since".to_owned(),
+            ),
+            _ => {
+                Waiting { reason: format!("this node ran alone before its restart, but {}", waiting.reason), ..waiting }
+            }
+        })
+    }
+
+    /// Explains what a permit has not cleared. `None` where the group's own status says so.
+    pub(super) fn for_uncleared(peer: &NodeName, uncleared: Uncleared) -> Option<Waiting> {
+        match uncleared {
+            Uncleared::UntilHostIsSilent => None,
+            Uncleared::UntilConfirmed => Some(Waiting::with_remedy(format!(
+                "file systems that {peer} may have mounted wait until {peer} is back, or until `hearth node confirm-off \
+                 {peer}`"
+            ))),
+            Uncleared::UntilReset(at) => {
+                let text = format!("what ran on {peer} besides addresses moves when its watchdog must have reset it");
+                Some(Waiting { until: Some(at), ..Waiting::new(text) })
+            }
+        }
+    }
+}
+
+/// Returns the reason for a permit as one sentence without a full stop.
+pub(super) fn permit_reason(
+    cluster: &Cluster,
+    fencing: &Fencing,
+    now: Timestamp,
+    peer: &NodeName,
+    (evidence, kind): (Evidence, PermitKind),
+) -> String {
+    match (evidence, kind) {
+        (Evidence::Released, _) => format!("{peer} started without saved state and runs nothing"),
+        (Evidence::Fenced, _) => {
+            format!("{peer} is lost, and {}", fencing.fencing_confirmation(cluster, peer).unwrap_or_default())
+        }
+        (Evidence::Expired, _) => format!("{peer} is lost, and this node holds the disk lock"),
+        (Evidence::Assumed, PermitKind::Tiebreaker) => {
+            let (reached, total) = cluster.connectivity.pings(now, cluster.config.cluster.timing.lease());
+            format!("{peer} is lost, {reached} of {total} ping targets answer, and no address of {peer} does")
+        }
+        (Evidence::Assumed, _) => {
+            format!("no heartbeat from {peer} for deadtime, and neither fencing nor a tiebreaker is configured")
+        }
+    }
+}

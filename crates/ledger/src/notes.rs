@@ -1,0 +1,142 @@
+//! Durable facts that a node keeps beside the log, with their types.
+//!
+//! Each is stored as a text under a key, and is durable before any later output becomes visible. An empty text means that
+//! the note is not set. Keys that begin with `hint-` promise nothing to other nodes, so losing them is no rollback.
+
+use crate::Ledger;
+use hearth_types::{AssignmentId, EpochName, NodeName, ResourceId};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+const HEARD_PEER: &str = "heard-other";
+const FORK_WEIGHT: &str = "fork-weight";
+const MISMATCHED_CONFIG: &str = "other-files";
+const REFUSED_VERSION: &str = "wire-given-up";
+const SPENT: &str = "spent";
+const STOPPED: &str = "hint-stopped";
+const PEER_ADDRESSES: &str = "hint-peer-addresses";
+const PEER_WATCHDOG: &str = "hint-peer-watchdog";
+const NODE_ADDRESSES: &str = "hint-own-pings";
+
+/// For each resource, the newest assignment under which this node has reported it stopped.
+pub type SpentAssignments = BTreeMap<ResourceId, AssignmentId>;
+
+impl Ledger {
+    /// Returns true if the peer was heard after this node began to run alone (R-MEM-8).
+    pub fn has_heard_peer(&self) -> bool {
+        self.flag(HEARD_PEER)
+    }
+
+    /// Stores [`Ledger::has_heard_peer`].
+    pub fn set_heard_peer(&mut self, heard: bool) {
+        self.set_flag(HEARD_PEER, heard);
+    }
+
+    /// Returns how many resources this node was running when it began to run alone (R-LEDGER-6).
+    pub fn fork_weight(&self) -> u32 {
+        self.value(FORK_WEIGHT).unwrap_or(0)
+    }
+
+    /// Stores [`Ledger::fork_weight`].
+    pub fn set_fork_weight(&mut self, weight: u32) {
+        self.set_value(FORK_WEIGHT, Some(weight));
+    }
+
+    /// Returns the digest that this node's ha.cf had when the peer was heard with a different one (R-JOIN-2).
+    pub fn mismatched_config(&self) -> Option<u64> {
+        self.value(MISMATCHED_CONFIG)
+    }
+
+    /// Stores [`Ledger::mismatched_config`].
+    pub fn set_mismatched_config(&mut self, digest: Option<u64>) {
+        self.set_value(MISMATCHED_CONFIG, digest);
+    }
+
+    /// Returns the cluster's wire version if this node has been excluded for not supporting it (R-WIRE-6).
+    pub fn refused_version(&self) -> Option<u8> {
+        self.value(REFUSED_VERSION)
+    }
+
+    /// Stores [`Ledger::refused_version`].
+    pub fn set_refused_version(&mut self, version: Option<u8>) {
+        self.set_value(REFUSED_VERSION, version);
+    }
+
+    /// Returns the assignments under which this node starts nothing again, and their epoch (R-TAKE-1).
+    pub fn spent_assignments(&self) -> Option<(EpochName, SpentAssignments)> {
+        self.value(SPENT)
+    }
+
+    /// Stores [`Ledger::spent_assignments`].
+    pub fn set_spent_assignments(&mut self, epoch: &EpochName, spent: &SpentAssignments) {
+        self.set_value(SPENT, Some((epoch, spent)));
+    }
+
+    /// Returns true if the previous daemon stopped all resources before it exited.
+    pub fn has_stopped_cleanly(&self) -> bool {
+        self.flag(STOPPED)
+    }
+
+    /// Stores [`Ledger::has_stopped_cleanly`].
+    pub fn set_stopped_cleanly(&mut self, stopped: bool) {
+        self.set_flag(STOPPED, stopped);
+    }
+
+    /// Returns the source addresses of the heartbeats of `peer`, the other node of a pair.
+    pub fn peer_addresses(&self, peer: &NodeName) -> BTreeSet<IpAddr> {
+        self.value_for(PEER_ADDRESSES, peer).unwrap_or_default()
+    }
+
+    /// Stores [`Ledger::peer_addresses`], replacing those of any other node.
+    pub fn set_peer_addresses(&mut self, peer: &NodeName, addresses: &[IpAddr]) {
+        self.set_value(PEER_ADDRESSES, Some((peer, addresses)));
+    }
+
+    /// Returns the hardware watchdog timeout in milliseconds that `peer` last reported. The outer `None` means that nothing
+    /// is stored for it, the inner one that it has no such watchdog.
+    pub fn peer_watchdog(&self, peer: &NodeName) -> Option<Option<u32>> {
+        self.value_for(PEER_WATCHDOG, peer)
+    }
+
+    /// Stores [`Ledger::peer_watchdog`], replacing that of any other node.
+    pub fn set_peer_watchdog(&mut self, peer: &NodeName, timeout_ms: Option<u32>) {
+        self.set_value(PEER_WATCHDOG, Some((peer, timeout_ms)));
+    }
+
+    /// Returns the ping node addresses that have turned out to belong to nodes of the cluster (R-MEM-9).
+    pub fn node_addresses(&self) -> Option<BTreeMap<IpAddr, NodeName>> {
+        self.value(NODE_ADDRESSES)
+    }
+
+    /// Stores [`Ledger::node_addresses`].
+    pub fn set_node_addresses(&mut self, addresses: &BTreeMap<IpAddr, NodeName>) {
+        self.set_value(NODE_ADDRESSES, Some(addresses));
+    }
+
+    fn flag(&self, key: &str) -> bool {
+        self.note(key) == Some("yes")
+    }
+
+    fn set_flag(&mut self, key: &str, value: bool) {
+        self.set_note(key, if value { "yes" } else { "" });
+    }
+
+    fn value<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
+        serde_json::from_str(self.note(key)?).ok()
+    }
+
+    fn value_for<T: DeserializeOwned>(&self, key: &str, node: &NodeName) -> Option<T> {
+        self.value::<(NodeName, T)>(key).filter(|(stored, _)| stored == node).map(|(_, value)| value)
+    }
+
+    fn set_value<T: Serialize>(&mut self, key: &str, value: Option<T>) {
+        match value {
+            // None of the types above can fail to serialise.
+            Some(value) => self.set_note(key, &serde_json::to_string(&value).unwrap_or_default()),
+            None if self.note(key).is_some() => self.set_note(key, ""),
+            None => {}
+        }
+    }
+}
