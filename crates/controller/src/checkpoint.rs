@@ -21,17 +21,3 @@ impl<'de> Deserialize<'de> for Controller {
         Ok(Controller { node })
     }
 }
-
-impl Controller {
-    /// Whether this node can be written down now: nothing waits to be written, said or planned, and the epoch had no more messages
-    /// than are kept. A clone of it, which another thread may write down, can be as well.
-    pub fn can_be_written_down(&self) -> bool {
-        self.node.cluster.ledger.is_at_rest() && self.node.dc.can_be_taken_up(&self.node.cluster)
-    }
-
-    /// Whether a clone can be made, which does from there on exactly what this node does and shares nothing with it: always
-    /// between two inputs, but for an epoch that had more messages than are kept. Where it says no, a clone panics.
-    pub fn can_be_cloned(&self) -> bool {
-        self.node.cluster.ledger.can_be_cloned()
-    }
-}

@@ -1,10 +1,13 @@
 //! What a driver calls: a node takes inputs with their time, and gives outputs. What it decides stands in the parts.
 
+use crate::admin::reload::objections;
 use crate::agreement::message::PeerMessage;
 use crate::dc::plans::Plans;
+use crate::idle::is_slight;
 use crate::node::Node;
+use crate::report::groups::groups_started;
+use crate::report::view::View;
 use crate::start::{Start, StartError, TimerKind, begin};
-use crate::view::View;
 use crate::{Input, Output};
 use hearth_cib::Record;
 use hearth_config::Config;
@@ -46,13 +49,13 @@ impl Controller {
     /// Whether that input would be taken within a few tenths of a millisecond, whatever the number of resources.
     pub fn is_slight(&self, now: Timestamp, input: &Input) -> bool {
         let node = &self.node;
-        node.idle.lasts(now) && node.cluster.is_slight(now, input, node.due.1)
+        node.idle.lasts(now) && is_slight(&node.cluster, now, input, node.due.1)
     }
 
     /// Why these files, good in themselves, would harm what runs if [`Input::Reconfigured`] came with them now: one line
     /// each for people, with the way out. Empty: they may come. Changes nothing.
     pub fn objections(&self, now: Timestamp, config: &Config) -> Vec<String> {
-        self.node.lease.objections(&self.node.cluster, now, config)
+        objections(&self.node.lease, &self.node.cluster, now, config)
     }
 
     /// Whether bytes that came over the channel of a peer are something that a peer says. Changes nothing.
@@ -88,7 +91,7 @@ impl Controller {
 
     /// Whether status says of every group that it is started.
     pub fn groups_started(&self) -> bool {
-        self.node.resources.groups_started(&self.node.cluster)
+        groups_started(&self.node.resources, &self.node.cluster)
     }
 
     /// The state for people; wall times are left zero for the driver to fill in.
@@ -125,26 +128,36 @@ impl Controller {
     /// Whether an order is still right that was held back until a write was durable (R-LEDGER-3): to be asked behind
     /// [`crate::Input::Persisted`], before it is carried out. What a slow disk has delayed rests on what was known then.
     pub fn is_still_right(&self, order: &Output) -> bool {
-        !self.node.cluster.was_held_up() || self.node.view().would_still(order)
+        !self.node.cluster.was_held_up() || would_still(&self.node.view(), order)
+    }
+
+    /// Whether this node can be written down now: nothing waits to be written, said or planned, and the epoch had no more messages
+    /// than are kept. A clone of it, which another thread may write down, can be as well.
+    pub fn can_be_written_down(&self) -> bool {
+        self.node.cluster.ledger.is_at_rest() && self.node.dc.can_be_taken_up(&self.node.cluster)
+    }
+
+    /// Whether a clone can be made, which does from there on exactly what this node does and shares nothing with it: always
+    /// between two inputs, but for an epoch that had more messages than are kept. Where it says no, a clone panics.
+    pub fn can_be_cloned(&self) -> bool {
+        self.node.cluster.ledger.can_be_cloned()
     }
 }
 
-impl View<'_> {
-    /// Whether an order that was held back for long would be given again now. Where addresses are concerned it was asked too
-    /// long ago whether anybody answers (R-TAKE-6); they are taken back, and taken anew.
-    fn would_still(&self, order: &Output) -> bool {
-        match order {
-            Output::StartOp(request) => {
-                let was_asked = request.resource.address().is_some() && request.resource.wire_check;
-                let rights = self.epoch.rights(self.cluster, self.lease, self.cluster.last_wake_at);
-                !was_asked && rights.start && !rights.only_again
-            }
-            Output::Fence { node, task: FenceTask::Off | FenceTask::Reboot, .. } => {
-                // One that is turned off because something there did not stop is heard all the time.
-                let while_heard = self.fencing.fences.get(node).is_some_and(|wanted| wanted.run.is_some());
-                while_heard || self.fencing.ordered.contains_key(node) || !self.cluster.members.is_alive(node)
-            }
-            _ => true,
+/// Whether an order that was held back for long would be given again now. Where addresses are concerned it was asked too
+/// long ago whether anybody answers (R-TAKE-6); they are taken back, and taken anew.
+fn would_still(view: &View<'_>, order: &Output) -> bool {
+    match order {
+        Output::StartOp(request) => {
+            let was_asked = request.resource.address().is_some() && request.resource.wire_check;
+            let rights = view.epoch.rights(view.cluster, view.lease, view.cluster.last_wake_at);
+            !was_asked && rights.start && !rights.only_again
         }
+        Output::Fence { node, task: FenceTask::Off | FenceTask::Reboot, .. } => {
+            // One that is turned off because something there did not stop is heard all the time.
+            let while_heard = view.fencing.fences.get(node).is_some_and(|wanted| wanted.run.is_some());
+            while_heard || view.fencing.ordered.contains_key(node) || !view.cluster.members.is_alive(node)
+        }
+        _ => true,
     }
 }

@@ -3,10 +3,11 @@
 //!
 //! What rests is found anew at the end of every whole judgement and is not kept over a restart: who does not know judges.
 
+use crate::agreement::election::is_led_by_witness;
 use crate::cluster::Cluster;
-use crate::fencing::failed_stop::is_led_by_unstopped;
-use crate::peers::heartbeat::says_the_same;
-use crate::view::View;
+use crate::cluster::heartbeat::says_the_same;
+use crate::fencing::failed_stop::{is_led_by_unstopped, unstopped};
+use crate::report::view::View;
 use crate::{Input, TimerKind};
 use hearth_cib::{MemberState, Record, VOTERS_MAX};
 use hearth_types::{NodeName, Timestamp};
@@ -53,123 +54,119 @@ impl Idle {
     }
 }
 
-impl Cluster {
-    /// Whether a node that rests has little to do with that input; `due`: what time brings next.
-    pub(crate) fn is_slight(&self, now: Timestamp, input: &Input, due: TimerKind) -> bool {
-        let has_stood_still = now.since(self.next_keepalive_at) > self.config.cluster.timing.keepalive / 2;
-        let are_few =
-            |it: &Record| it.model.groups.len() <= FEW_GROUPS && it.model.resources().nth(FEW_RESOURCES).is_none();
-        let is_small = || self.record().is_some_and(are_few);
-        match input {
-            _ if has_stood_still => false,
-            Input::Packet { message: Message::Heartbeat(heartbeat), .. } => {
-                let before = self.members.peer(&heartbeat.from).and_then(|peer| peer.last_heartbeat.as_ref());
-                heartbeat.from == self.local || before.is_some_and(|before| says_the_same(before, heartbeat))
-            }
-            Input::Deadline | Input::Rhythm { .. } => due == TimerKind::Keepalive || is_small(),
-            // What else comes with every beat. It may bring news, and then all groups are looked at.
-            Input::Packet { size, .. } => *size <= BALLOT_MAX && is_small(),
-            Input::PingAnswered { .. } | Input::SlotSeen(_) | Input::TiebreakerSeen(_) => is_small(),
-            _ => false,
+/// Whether a node that rests has little to do with that input; `due`: what time brings next.
+pub(crate) fn is_slight(cluster: &Cluster, now: Timestamp, input: &Input, due: TimerKind) -> bool {
+    let has_stood_still = now.since(cluster.next_keepalive_at) > cluster.config.cluster.timing.keepalive / 2;
+    let are_few =
+        |it: &Record| it.model.groups.len() <= FEW_GROUPS && it.model.resources().nth(FEW_RESOURCES).is_none();
+    let is_small = || cluster.record().is_some_and(are_few);
+    match input {
+        _ if has_stood_still => false,
+        Input::Packet { message: Message::Heartbeat(heartbeat), .. } => {
+            let before = cluster.members.peer(&heartbeat.from).and_then(|peer| peer.last_heartbeat.as_ref());
+            heartbeat.from == cluster.local || before.is_some_and(|before| says_the_same(before, heartbeat))
         }
-    }
-
-    /// Every machine of the record is here in the run that was admitted, votes if it may, and judges nobody gone.
-    fn is_whole(&self, record: &Record) -> bool {
-        let votes = record.voters.len() == record.node_order.len().min(VOTERS_MAX);
-        votes && record.check_wire.is_empty() && record.node_order.iter().all(|name| self.takes_part_well(record, name))
-    }
-
-    fn takes_part_well(&self, record: &Record, name: &NodeName) -> bool {
-        let Some(known) = record.nodes.get(name) else { return false };
-        let whole = known.probed && known.unclean.is_none() && self.unstopped(record, name).is_none();
-        let agreed = known.member == MemberState::Admitted && whole;
-        if *name == self.local {
-            return agreed && known.incarnation == self.incarnation && known.identity == Some(self.ledger.identity());
-        }
-        let Some(peer) = self.members.peer(name).filter(|peer| peer.is_alive() && !peer.is_cloned()) else {
-            return false;
-        };
-        let Some(said) = peer.last_heartbeat.as_deref().filter(|_| agreed) else { return false };
-        let accuses = |said: &Heartbeat| {
-            said.statement
-                .as_ref()
-                .is_some_and(|it| !(it.unheard.is_empty() && it.next.is_empty() && it.revoked.is_empty()))
-        };
-        known.incarnation == said.incarnation
-            && known.identity == Some(said.identity)
-            && said.epoch.as_ref() == Some(&record.epoch)
-            && said.digest == self.digest
-            && said.strangers.is_none()
-            && said.status == hearth_wire::NodeStatus::Active
-            && !accuses(said)
-            && !self.is_refused(name)
-            && self.rolled_back_by(said).is_none()
+        Input::Deadline | Input::Rhythm { .. } => due == TimerKind::Keepalive || is_small(),
+        // What else comes with every beat. It may bring news, and then all groups are looked at.
+        Input::Packet { size, .. } => *size <= BALLOT_MAX && is_small(),
+        Input::PingAnswered { .. } | Input::SlotSeen(_) | Input::TiebreakerSeen(_) => is_small(),
+        _ => false,
     }
 }
 
-impl View<'_> {
-    /// Whether it may keep and start what it could; only the end of a lease moves on.
-    pub(crate) fn keeps_its_rights(&self, now: Timestamp) -> bool {
-        let rights = self.epoch.rights(self.cluster, self.lease, now);
-        self.resources.told_rights.is_some_and(|told| (told.keep, told.start) == (rights.keep, rights.start))
-    }
+/// Every machine of the record is here in the run that was admitted, votes if it may, and judges nobody gone.
+fn is_whole(cluster: &Cluster, record: &Record) -> bool {
+    let votes = record.voters.len() == record.node_order.len().min(VOTERS_MAX);
+    votes && record.check_wire.is_empty() && record.node_order.iter().all(|name| takes_part_well(cluster, record, name))
+}
 
-    /// Everything takes part as agreed, and nobody waits for anything.
-    pub(crate) fn is_at_rest(&self) -> bool {
-        let Some(record) = self.cluster.ledger.record() else { return false };
-        self.is_well(record) && self.ledger_rests() && self.owes_nothing() && self.cluster.is_whole(record)
+fn takes_part_well(cluster: &Cluster, record: &Record, name: &NodeName) -> bool {
+    let Some(known) = record.nodes.get(name) else { return false };
+    let whole = known.probed && known.unclean.is_none() && unstopped(cluster, record, name).is_none();
+    let agreed = known.member == MemberState::Admitted && whole;
+    if *name == cluster.local {
+        return agreed && known.incarnation == cluster.incarnation && known.identity == Some(cluster.ledger.identity());
     }
+    let Some(peer) = cluster.members.peer(name).filter(|peer| peer.is_alive() && !peer.is_cloned()) else {
+        return false;
+    };
+    let Some(said) = peer.last_heartbeat.as_deref().filter(|_| agreed) else { return false };
+    let accuses = |said: &Heartbeat| {
+        said.statement
+            .as_ref()
+            .is_some_and(|it| !(it.unheard.is_empty() && it.next.is_empty() && it.revoked.is_empty()))
+    };
+    known.incarnation == said.incarnation
+        && known.identity == Some(said.identity)
+        && said.epoch.as_ref() == Some(&record.epoch)
+        && said.digest == cluster.digest
+        && said.strangers.is_none()
+        && said.status == hearth_wire::NodeStatus::Active
+        && !accuses(said)
+        && !cluster.is_refused(name)
+        && cluster.rolled_back_by(said).is_none()
+}
 
-    /// This node is as it should be.
-    fn is_well(&self, record: &Record) -> bool {
-        self.lease.rests()
-            && !self.cluster.connectivity.has_stayed()
-            && !self.cluster.is_listening()
-            && !self.cluster.cannot_write()
-            && self.cluster.shutdown.is_none()
-            && self.cluster.own_refusal().is_none()
-            && self.resources.probes_done
-            && self.resources.told_rights.is_some_and(|rights| rights.keep && rights.start)
-            && record.node_order == self.cluster.config.cluster.nodes
-            && record.digest == self.cluster.digest.1
-    }
+/// Whether it may keep and start what it could; only the end of a lease moves on.
+pub(crate) fn keeps_its_rights(view: &View<'_>, now: Timestamp) -> bool {
+    let rights = view.epoch.rights(view.cluster, view.lease, now);
+    view.resources.told_rights.is_some_and(|told| (told.keep, told.start) == (rights.keep, rights.start))
+}
 
-    fn ledger_rests(&self) -> bool {
-        self.cluster.ledger.takes_part()
-            && self.cluster.known_dc().is_some()
-            && !self.cluster.ledger.has_output()
-            && !self.cluster.ledger.has_undecided()
-            && !self.cluster.ledger.is_stuck()
-            && self.cluster.ledger.accepted_end().is_empty()
-            && self.agreement.without_dc_since.is_none()
-            && !self.cluster.is_led_by_witness()
-            && !is_led_by_unstopped(self.cluster, self.requests, self.lease)
-    }
+/// Everything takes part as agreed, and nobody waits for anything.
+pub(crate) fn is_at_rest(view: &View<'_>) -> bool {
+    let Some(record) = view.cluster.ledger.record() else { return false };
+    is_well(view, record) && ledger_rests(view) && owes_nothing(view) && is_whole(view.cluster, record)
+}
 
-    /// No order, fence, alert or question is under way.
-    fn owes_nothing(&self) -> bool {
-        !self.fx.beat_now
-            && !self.fx.announce_burst
-            && !self.fx.record_changed
-            && self.requests.rests(self.fx.events.newest())
-            && self.fencing.rests()
-            && self.fx.alerts.rests()
-            && self.resources.attributes.attributes_rest(self.cluster)
-            && self.resources.notices.rest()
-            && self.cluster.wire_due().is_none()
-            && self.epoch.rests()
-            && self.node_changes.rests()
-            && self.rewriting.rests()
-            && (self.dc.plans.are_made() || !self.cluster.ledger.is_dc())
-            && self.cluster.unlisted.rests(self.cluster.last_wake_at, self.cluster.config.cluster.timing.deadtime)
-            && self.cluster.leaving.is_empty()
-            && self.dc.quarantined(self.cluster).is_empty()
-            && self.resources.needs_wire.is_empty()
-            && self.epoch.asked_wire.is_empty()
-            && self.epoch.probed_peers.is_empty()
-            && self.resources.executor.unconfirmed_reports().next().is_none()
-            && self.lease.leased_entry(self.cluster).is_none()
-            && self.lease.watched_entry(self.cluster).is_none()
-    }
+/// This node is as it should be.
+fn is_well(view: &View<'_>, record: &Record) -> bool {
+    view.lease.rests()
+        && !view.cluster.connectivity.has_stayed()
+        && !view.cluster.is_listening()
+        && !view.cluster.cannot_write()
+        && view.cluster.shutdown.is_none()
+        && view.cluster.own_refusal().is_none()
+        && view.resources.probes_done
+        && view.resources.told_rights.is_some_and(|rights| rights.keep && rights.start)
+        && record.node_order == view.cluster.config.cluster.nodes
+        && record.digest == view.cluster.digest.1
+}
+
+fn ledger_rests(view: &View<'_>) -> bool {
+    view.cluster.ledger.takes_part()
+        && view.cluster.known_dc().is_some()
+        && !view.cluster.ledger.has_output()
+        && !view.cluster.ledger.has_undecided()
+        && !view.cluster.ledger.is_stuck()
+        && view.cluster.ledger.accepted_end().is_empty()
+        && view.agreement.without_dc_since.is_none()
+        && !is_led_by_witness(view.cluster)
+        && !is_led_by_unstopped(view.cluster, view.requests, view.lease)
+}
+
+/// No order, fence, alert or question is under way.
+fn owes_nothing(view: &View<'_>) -> bool {
+    !view.fx.beat_now
+        && !view.fx.announce_burst
+        && !view.fx.record_changed
+        && view.requests.rests(view.fx.events.newest())
+        && view.fencing.rests()
+        && view.fx.alerts.rests()
+        && view.resources.attributes.attributes_rest(view.cluster)
+        && view.resources.notices.rest()
+        && view.cluster.wire_due().is_none()
+        && view.epoch.rests()
+        && view.node_changes.rests()
+        && view.rewriting.rests()
+        && (view.dc.plans.are_made() || !view.cluster.ledger.is_dc())
+        && view.cluster.unlisted.rests(view.cluster.last_wake_at, view.cluster.config.cluster.timing.deadtime)
+        && view.cluster.leaving.is_empty()
+        && view.dc.quarantined(view.cluster).is_empty()
+        && view.resources.needs_wire.is_empty()
+        && view.epoch.asked_wire.is_empty()
+        && view.epoch.probed_peers.is_empty()
+        && view.resources.executor.unconfirmed_reports().next().is_none()
+        && view.lease.leased_entry(view.cluster).is_none()
+        && view.lease.watched_entry(view.cluster).is_none()
 }

@@ -31,12 +31,10 @@ mod io;
 mod later;
 mod lease;
 mod node;
-mod peers;
 mod report;
 mod requests;
 mod resources;
 mod start;
-mod view;
 
 pub use agreement::persist_barrier::{Next, PersistBarrier, overtakes};
 pub use controller::Controller;

@@ -5,6 +5,10 @@ use crate::admin::change_nodes::NodeChanges;
 use crate::admin::rewrite::Rewriting;
 use crate::agreement::Agreement;
 use crate::cluster::Cluster;
+use crate::cluster::connectivity::Connectivity;
+use crate::cluster::node_list::{Unlisted, founders, member_params};
+use crate::cluster::rollback::RollbackDetector;
+use crate::cluster::wire_version::WireVersions;
 use crate::dc::Dc;
 use crate::effects::Effects;
 use crate::effects::alert_queue::Alerts;
@@ -13,10 +17,6 @@ use crate::fencing::Fencing;
 use crate::fencing::right::FencingRight;
 use crate::lease::{BootNote, Lease};
 use crate::node::Node;
-use crate::peers::connectivity::Connectivity;
-use crate::peers::node_list::{Unlisted, founders, member_params};
-use crate::peers::rollback::RollbackDetector;
-use crate::peers::wire_version::WireVersions;
 use crate::requests::Requests;
 use crate::resources::Resources;
 use hearth_config::Config;
@@ -89,15 +89,13 @@ fn ledger_params(config: &Config, digest: u64, fresh_identity: NodeIdentity, see
     }
 }
 
-impl Cluster {
-    fn tell_of_start(&mut self, fx: &mut Effects, now: Timestamp, had_state: bool, alone: bool) {
-        let text = match (had_state, alone) {
-            (false, _) => "hearthd started without saved state.",
-            (true, true) => "hearthd started; it ran without its peer before and continues.",
-            (true, false) => "hearthd started; its saved state must be confirmed by another node first.",
-        };
-        fx.events.note(now, Severity::Info, "started", self.local.clone(), text.to_owned());
-    }
+fn tell_of_start(cluster: &Cluster, fx: &mut Effects, now: Timestamp, had_state: bool, alone: bool) {
+    let text = match (had_state, alone) {
+        (false, _) => "hearthd started without saved state.",
+        (true, true) => "hearthd started; it ran without its peer before and continues.",
+        (true, false) => "hearthd started; its saved state must be confirmed by another node first.",
+    };
+    fx.events.note(now, Severity::Info, "started", cluster.local.clone(), text.to_owned());
 }
 
 /// What a node begins with besides its files and its ledger.
@@ -192,7 +190,7 @@ pub(crate) fn begin(start: Start) -> Result<Node, StartError> {
     cluster.note_revocations(now);
     cluster.note_admissions();
     lease.give_up_unspoken(&mut cluster, &mut resources);
-    cluster.tell_of_start(&mut fx, now, had_state, confirmed || (alone && !cluster.starts_alone()));
+    tell_of_start(&cluster, &mut fx, now, had_state, confirmed || (alone && !cluster.starts_alone()));
     cluster.begin_adoption(&mut fx, now, adopt, !lease.inherited.is_empty());
     if let Some(members) = cluster.ledger.node_addresses() {
         cluster.connectivity.recall_members(members);

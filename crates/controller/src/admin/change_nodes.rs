@@ -75,135 +75,127 @@ impl NodeChanges {
     }
 }
 
-impl Cluster {
-    /// The answer to who adds a node that every ha.cf names already; a change that is done in part goes on.
-    pub(crate) fn is_listed_already(&self, change: &ListChange) -> Option<Reply> {
-        let ListChange::Add { node, ucast } = change else { return None };
-        let agreed = self.ledger.record().is_some_and(|record| record.node_order.contains(node));
-        let media = &self.config.cluster.media;
-        let reached = |(interface, address): &(String, IpAddr)| {
-            media.iter().any(|medium| {
-                matches!(medium, Medium::Ucast { interface: known, peer, .. } if known == interface && peer == address)
-            })
-        };
-        if !agreed || !self.config.cluster.nodes.contains(node) || !ucast.iter().all(reached) {
-            return None;
-        }
-        let runs = *node == self.local || self.members.is_alive(node);
-        let state = if runs { "and runs" } else { "but offline: start hearthd on it" };
-        let text = format!("Nothing to do: {node} is a node of this cluster already, {state}.");
-        Some(Reply::Done { text, took_ms: 0, notes: Vec::new() })
+/// The answer to who adds a node that every ha.cf names already; a change that is done in part goes on.
+pub(crate) fn is_listed_already(cluster: &Cluster, change: &ListChange) -> Option<Reply> {
+    let ListChange::Add { node, ucast } = change else { return None };
+    let agreed = cluster.ledger.record().is_some_and(|record| record.node_order.contains(node));
+    let media = &cluster.config.cluster.media;
+    let reached = |(interface, address): &(String, IpAddr)| {
+        media.iter().any(|medium| {
+            matches!(medium, Medium::Ucast { interface: known, peer, .. } if known == interface && peer == address)
+        })
+    };
+    if !agreed || !cluster.config.cluster.nodes.contains(node) || !ucast.iter().all(reached) {
+        return None;
     }
+    let runs = *node == cluster.local || cluster.members.is_alive(node);
+    let state = if runs { "and runs" } else { "but offline: start hearthd on it" };
+    let text = format!("Nothing to do: {node} is a node of this cluster already, {state}.");
+    Some(Reply::Done { text, took_ms: 0, notes: Vec::new() })
+}
 
-    /// What follows from what was said: an answer, or the next phase when all have answered.
-    fn judge_said(&self, now: Timestamp, order: &mut Order, machines: &[NodeName]) -> Option<Reply> {
-        let again = "fix that, then run the same command again: nodes that have done it already stay as they are";
-        let failed = order.said.iter().find_map(|(name, said)| Some((name, said.as_ref().err()?)));
-        let commit = order.phase == Phase::Doing;
-        if let Some((name, why)) = failed {
-            return Some(match commit {
-                false => refused(format!("{name}: {why}"), Some("nothing was changed"), false),
-                true => {
-                    let reason = format!("{name} still has the old node list, others may have the new one: {why}");
-                    Reply::Failed { reason, help: Some(again.to_owned()) }
-                }
-            });
-        }
-        let silent: Vec<&str> =
-            machines.iter().filter(|name| !order.said.contains_key(*name)).map(NodeName::as_str).collect();
-        if !silent.is_empty() {
-            let reason = format!("{} did not answer within {} s", silent.join(", "), PATIENCE.as_secs());
-            return (now.since(order.phase_since) >= PATIENCE).then(|| match commit {
-                false => refused(reason, Some("nothing was changed; see `hearth status`"), false),
-                true => Reply::Failed { reason, help: Some(again.to_owned()) },
-            });
-        }
-        let mut digests = order.said.iter();
-        let first = digests.next()?;
-        if let Some((other, _)) = digests.find(|(_, said)| *said != first.1) {
-            let reason = format!("ha.cf of {} and of {other} would differ", first.0);
-            return Some(refused(
-                reason,
-                Some("make the files equal, run `hearth reload` on both, then try again"),
-                false,
-            ));
-        }
-        order.said.clear();
-        order.asked_at = Timestamp::ZERO;
-        order.phase_since = now;
-        order.phase = if commit { Phase::Agreeing } else { Phase::Doing };
-        None
+/// What follows from what was said: an answer, or the next phase when all have answered.
+fn judge_said(now: Timestamp, order: &mut Order, machines: &[NodeName]) -> Option<Reply> {
+    let again = "fix that, then run the same command again: nodes that have done it already stay as they are";
+    let failed = order.said.iter().find_map(|(name, said)| Some((name, said.as_ref().err()?)));
+    let commit = order.phase == Phase::Doing;
+    if let Some((name, why)) = failed {
+        return Some(match commit {
+            false => refused(format!("{name}: {why}"), Some("nothing was changed"), false),
+            true => {
+                let reason = format!("{name} still has the old node list, others may have the new one: {why}");
+                Reply::Failed { reason, help: Some(again.to_owned()) }
+            }
+        });
     }
+    let silent: Vec<&str> =
+        machines.iter().filter(|name| !order.said.contains_key(*name)).map(NodeName::as_str).collect();
+    if !silent.is_empty() {
+        let reason = format!("{} did not answer within {} s", silent.join(", "), PATIENCE.as_secs());
+        return (now.since(order.phase_since) >= PATIENCE).then(|| match commit {
+            false => refused(reason, Some("nothing was changed; see `hearth status`"), false),
+            true => Reply::Failed { reason, help: Some(again.to_owned()) },
+        });
+    }
+    let mut digests = order.said.iter();
+    let first = digests.next()?;
+    if let Some((other, _)) = digests.find(|(_, said)| *said != first.1) {
+        let reason = format!("ha.cf of {} and of {other} would differ", first.0);
+        return Some(refused(reason, Some("make the files equal, run `hearth reload` on both, then try again"), false));
+    }
+    order.said.clear();
+    order.asked_at = Timestamp::ZERO;
+    order.phase_since = now;
+    order.phase = if commit { Phase::Agreeing } else { Phase::Doing };
+    None
+}
 
-    fn wait_for_record(&self, now: Timestamp, order: &Order) -> Option<Reply> {
-        let took_ms = now.since(order.since).as_millis() as u64;
-        let names: Vec<&str> = self.config.cluster.nodes.iter().map(NodeName::as_str).collect();
-        match &order.change {
-            ListChange::Add { node, .. } => {
-                let others: Vec<&str> = names.into_iter().filter(|name| *name != node.as_str()).collect();
-                let text = format!("{node} is now in ha.cf of {}.", others.join(", "));
-                let files = "copy ha.cf, haresources and authkeys of this node";
-                let mut notes = vec![format!("{files} to {node} and start hearthd there; it joins by itself")];
-                if others.len() == 2 {
-                    let both = others.join(" nor ");
-                    notes.push(format!("until {node} has joined, neither {both} takes over if the other one is lost"));
-                }
-                Some(Reply::Done { text, took_ms, notes })
+fn wait_for_record(cluster: &Cluster, now: Timestamp, order: &Order) -> Option<Reply> {
+    let took_ms = now.since(order.since).as_millis() as u64;
+    let names: Vec<&str> = cluster.config.cluster.nodes.iter().map(NodeName::as_str).collect();
+    match &order.change {
+        ListChange::Add { node, .. } => {
+            let others: Vec<&str> = names.into_iter().filter(|name| *name != node.as_str()).collect();
+            let text = format!("{node} is now in ha.cf of {}.", others.join(", "));
+            let files = "copy ha.cf, haresources and authkeys of this node";
+            let mut notes = vec![format!("{files} to {node} and start hearthd there; it joins by itself")];
+            if others.len() == 2 {
+                let both = others.join(" nor ");
+                notes.push(format!("until {node} has joined, neither {both} takes over if the other one is lost"));
             }
-            ListChange::Remove { node, .. } => {
-                let record = self.ledger.record()?;
-                if !record.node_order.contains(node) {
-                    let text = format!("{node} is removed; the nodes are {}.", names.join(", "));
-                    return Some(Reply::Done { text, took_ms, notes: Vec::new() });
-                }
-                let reason = format!("{node} is removed from ha.cf everywhere, but is still a member");
-                let help = Some("see the notes of `hearth status`".to_owned());
-                (now.since(order.phase_since) >= PATIENCE).then_some(Reply::Failed { reason, help })
+            Some(Reply::Done { text, took_ms, notes })
+        }
+        ListChange::Remove { node, .. } => {
+            let record = cluster.ledger.record()?;
+            if !record.node_order.contains(node) {
+                let text = format!("{node} is removed; the nodes are {}.", names.join(", "));
+                return Some(Reply::Done { text, took_ms, notes: Vec::new() });
             }
+            let reason = format!("{node} is removed from ha.cf everywhere, but is still a member");
+            let help = Some("see the notes of `hearth status`".to_owned());
+            (now.since(order.phase_since) >= PATIENCE).then_some(Reply::Failed { reason, help })
         }
     }
 }
 
-impl Agreement {
-    fn wait_for_leave(&mut self, cluster: &Cluster, now: Timestamp, order: &mut Order) -> Option<Reply> {
-        let node = order.change.node().clone();
-        let held = cluster.ledger.record().and_then(|record| cluster.objection_to_loss(record, &node));
-        if matches!(order.change, ListChange::Add { .. }) || held.is_none() {
-            // Whoever was the last to hear it must find it gone, too.
-            let settle = cluster.config.cluster.timing.deadtime / 2;
-            if matches!(order.change, ListChange::Add { .. }) || now.since(order.phase_since) >= settle {
-                (order.phase, order.phase_since, order.asked_at) = (Phase::Trying, now, Timestamp::ZERO);
-            }
-            return None;
+fn wait_for_leave(agreement: &mut Agreement, cluster: &Cluster, now: Timestamp, order: &mut Order) -> Option<Reply> {
+    let node = order.change.node().clone();
+    let held = cluster.ledger.record().and_then(|record| cluster.objection_to_loss(record, &node));
+    if matches!(order.change, ListChange::Add { .. }) || held.is_none() {
+        // Whoever was the last to hear it must find it gone, too.
+        let settle = cluster.config.cluster.timing.deadtime / 2;
+        if matches!(order.change, ListChange::Add { .. }) || now.since(order.phase_since) >= settle {
+            (order.phase, order.phase_since, order.asked_at) = (Phase::Trying, now, Timestamp::ZERO);
         }
-        if now.since(order.since) >= LEAVES_WITHIN {
-            let reason = format!("{node} has not stopped within {} s", LEAVES_WITHIN.as_secs());
-            let help = Some(format!("see `hearth status` there; then `hearth node remove {node}` again"));
-            return Some(Reply::Failed { reason, help });
-        }
-        let known = cluster.ledger.record().and_then(|record| record.nodes.get(&node));
-        let admitted = known.is_some_and(|known| known.member == MemberState::Admitted);
-        order.left = known.filter(|known| known.member == MemberState::Left).map(|it| it.incarnation).or(order.left);
-        if cluster.members.is_alive(&node) {
-            let run = cluster.members.peer(&node).and_then(|peer| peer.incarnation);
-            if order.left.is_some() && order.left != run {
-                // Asked again and again, it would leave and come back for as long as somebody waits here.
-                let reason = format!("{node} was stopped, but something started it again before it was removed");
-                let help = format!(
-                    "disable hearthd there (`systemctl disable --now hearthd`), then run `hearth node remove {node}` again"
-                );
-                return Some(Reply::Failed { reason, help: Some(help) });
-            }
-            order.phase_since = now;
-            if now.since(order.asked_at) >= REPEAT {
-                order.asked_at = now;
-                self.send_to(cluster, &node, &PeerMessage::Leave { by: order.by.clone() });
-            }
-            return None;
-        }
-        // Silent, and not lost yet by what is agreed: that follows.
-        (!admitted).then(|| refused(held.unwrap_or_default(), None, false))
+        return None;
     }
+    if now.since(order.since) >= LEAVES_WITHIN {
+        let reason = format!("{node} has not stopped within {} s", LEAVES_WITHIN.as_secs());
+        let help = Some(format!("see `hearth status` there; then `hearth node remove {node}` again"));
+        return Some(Reply::Failed { reason, help });
+    }
+    let known = cluster.ledger.record().and_then(|record| record.nodes.get(&node));
+    let admitted = known.is_some_and(|known| known.member == MemberState::Admitted);
+    order.left = known.filter(|known| known.member == MemberState::Left).map(|it| it.incarnation).or(order.left);
+    if cluster.members.is_alive(&node) {
+        let run = cluster.members.peer(&node).and_then(|peer| peer.incarnation);
+        if order.left.is_some() && order.left != run {
+            // Asked again and again, it would leave and come back for as long as somebody waits here.
+            let reason = format!("{node} was stopped, but something started it again before it was removed");
+            let help = format!(
+                "disable hearthd there (`systemctl disable --now hearthd`), then run `hearth node remove {node}` again"
+            );
+            return Some(Reply::Failed { reason, help: Some(help) });
+        }
+        order.phase_since = now;
+        if now.since(order.asked_at) >= REPEAT {
+            order.asked_at = now;
+            agreement.send_to(cluster, &node, &PeerMessage::Leave { by: order.by.clone() });
+        }
+        return None;
+    }
+    // Silent, and not lost yet by what is agreed: that follows.
+    (!admitted).then(|| refused(held.unwrap_or_default(), None, false))
 }
 
 impl NodeChanges {
@@ -350,9 +342,9 @@ impl NodeChanges {
             let answer = loop {
                 let before = order.phase;
                 let answer = match order.phase {
-                    Phase::Leaving => agreement.wait_for_leave(cluster, now, &mut order),
+                    Phase::Leaving => wait_for_leave(agreement, cluster, now, &mut order),
                     Phase::Trying | Phase::Doing => self.ask_all(cluster, agreement, now, &mut order),
-                    Phase::Agreeing => cluster.wait_for_record(now, &order),
+                    Phase::Agreeing => wait_for_record(cluster, now, &order),
                 };
                 if answer.is_some() || order.phase == before {
                     break answer;
@@ -378,7 +370,7 @@ impl NodeChanges {
         let agreed = cluster.ledger.record().map(|record| record.node_order.clone()).unwrap_or_default();
         let machines: Vec<NodeName> = names.into_iter().filter(|name| agreed.contains(name)).collect();
         let commit = order.phase == Phase::Doing;
-        if let Some(answer) = cluster.judge_said(now, order, &machines) {
+        if let Some(answer) = judge_said(now, order, &machines) {
             return Some(answer);
         }
         if commit != (order.phase == Phase::Doing) {

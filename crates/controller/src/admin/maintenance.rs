@@ -2,6 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::effects::refused;
+use crate::requests::names::find;
 use crate::requests::{Goal, Requests, Wish};
 use hearth_cib::{Entry, MAINTENANCE_FROM, Maintenance, MaintenanceSubject, Record};
 use hearth_control::{MaintenanceView, Reply};
@@ -60,192 +61,182 @@ pub(crate) fn sentence(cluster: &Cluster, record: &Record, group: &GroupSpec) ->
     })
 }
 
-impl Cluster {
-    fn subject_of(&self, record: &Record, name: Option<&str>) -> Result<MaintenanceSubject, Reply> {
-        let Some(name) = name else { return Ok(MaintenanceSubject::All) };
-        let node = NodeName::new(name);
-        if record.nodes.contains_key(&node) {
-            return Ok(MaintenanceSubject::Node(node));
-        }
-        self.find(record, name).map(|found| MaintenanceSubject::Group(found.group().id.clone()))
+fn subject_of(cluster: &Cluster, record: &Record, name: Option<&str>) -> Result<MaintenanceSubject, Reply> {
+    let Some(name) = name else { return Ok(MaintenanceSubject::All) };
+    let node = NodeName::new(name);
+    if record.nodes.contains_key(&node) {
+        return Ok(MaintenanceSubject::Node(node));
     }
+    find(cluster, record, name).map(|found| MaintenanceSubject::Group(found.group().id.clone()))
+}
 
-    /// Whether this node of two could decide again if it fenced the other one.
-    fn rests_before_fence(&self) -> bool {
-        !self.is_many() && self.config.cluster.fencing.is_configured() && self.rests_all()
+/// Whether this node of two could decide again if it fenced the other one.
+fn rests_before_fence(cluster: &Cluster) -> bool {
+    !cluster.is_many() && cluster.config.cluster.fencing.is_configured() && cluster.rests_all()
+}
+
+/// Whether nobody looks after some group: what is known of it may be over.
+pub(crate) fn rests_any(cluster: &Cluster) -> bool {
+    let rests = |record: &Record| record.model.groups.iter().any(|group| record.maintenance_of(&group.id).is_some());
+    cluster.ledger.record().is_some_and(rests) || cluster.first_unmanaged().is_some_and(|it| !it.is_monitored)
+}
+
+/// Why a group is left as it is, with the way out.
+pub(crate) fn refused_by_maintenance(cluster: &Cluster, groups: &[GroupId]) -> Option<Reply> {
+    let record = cluster.ledger.record()?;
+    if let Some(it) = groups.iter().find_map(|group| cluster.unmanaged(record, record.model.group(group)?)) {
+        return Some(refused(it.cause, Some(&format!("first {}", it.remedy)), false));
     }
+    let (group, subject) = groups.iter().find_map(|group| Some((group, order_over(record, group)?.0)))?;
+    let reason = format!("{group} is in maintenance");
+    Some(refused(reason, Some(&format!("first {}", way_out(&subject))), false))
+}
 
-    /// Whether nobody looks after some group: what is known of it may be over.
-    pub(crate) fn rests_any(&self) -> bool {
-        let rests =
-            |record: &Record| record.model.groups.iter().any(|group| record.maintenance_of(&group.id).is_some());
-        self.ledger.record().is_some_and(rests) || self.first_unmanaged().is_some_and(|it| !it.is_monitored)
+/// What to do where a group would not move to any of `others`: to end the maintenance of one that is there, if it has one.
+pub(crate) fn way_to_move(cluster: &Cluster, others: &BTreeSet<NodeName>) -> String {
+    let mut standby = cluster.ledger.record().into_iter().flat_map(|record| record.overrides.standby.keys());
+    if let Some(node) = standby.find(|node| others.contains(*node)) {
+        return format!("first `hearth node online {node}`");
     }
-
-    pub(crate) fn rests_all(&self) -> bool {
-        self.ledger.record().is_some_and(Record::is_all_in_maintenance) || self.has_maintenance_mode()
-    }
-
-    /// Why a group is left as it is, with the way out.
-    pub(crate) fn refused_by_maintenance(&self, groups: &[GroupId]) -> Option<Reply> {
-        let record = self.ledger.record()?;
-        if let Some(it) = groups.iter().find_map(|group| self.unmanaged(record, record.model.group(group)?)) {
-            return Some(refused(it.cause, Some(&format!("first {}", it.remedy)), false));
-        }
-        let (group, subject) = groups.iter().find_map(|group| Some((group, order_over(record, group)?.0)))?;
-        let reason = format!("{group} is in maintenance");
-        Some(refused(reason, Some(&format!("first {}", way_out(&subject))), false))
-    }
-
-    /// What to do where a group would not move to any of `others`: to end the maintenance of one that is there, if it has one.
-    pub(crate) fn way_to_move(&self, others: &BTreeSet<NodeName>) -> String {
-        let mut standby = self.ledger.record().into_iter().flat_map(|record| record.overrides.standby.keys());
-        if let Some(node) = standby.find(|node| others.contains(*node)) {
-            return format!("first `hearth node online {node}`");
-        }
-        let mut resting = self.ledger.record().into_iter().flat_map(|record| record.maintenance.nodes.keys());
-        match resting.find(|node| others.contains(*node) && (**node == self.local || self.members.is_alive(node))) {
-            Some(node) => format!("first {}", way_out(&MaintenanceSubject::Node(node.clone()))),
-            None => "see `hearth why GROUP`; after a failure, fix the cause, then `hearth clear`".to_owned(),
-        }
-    }
-
-    /// For whoever stops a node: what no other one starts, though it has stopped here.
-    pub(crate) fn kept_down(&self) -> Vec<String> {
-        let Some(record) = self.ledger.record() else { return Vec::new() };
-        let list = |is_one: &dyn Fn(&GroupSpec) -> bool| {
-            let down = record.model.groups.iter().filter(|it| !record.assignments.contains_key(&it.id) && is_one(it));
-            Some(down.map(|group| group.id.as_str()).collect::<Vec<_>>().join(", ")).filter(|list| !list.is_empty())
-        };
-        let rests = list(&|group| record.maintenance_of(&group.id).is_some());
-        let rests = rests.map(|list| {
-            format!(
-                "in maintenance, so no other node starts it: {list}; `hearth maintenance off` on another node ends that"
-            )
-        });
-        let failing = &self.failing();
-        let waits = |id: &ResourceId| record.holding_failure(failing, id, &self.local).is_some();
-        let has_failed = |group: &GroupSpec| group.resources.iter().any(|it| waits(&it.id));
-        let failed =
-            list(&|group| !failing.is_empty() && record.maintenance_of(&group.id).is_none() && has_failed(group));
-        let failed = failed.map(|list| {
-            format!("failed here before, so no other node starts it: {list}; `hearth clear` on another node ends that")
-        });
-        let unmanaged = list(&|group| self.unmanaged(record, group).is_some() && !group.is_copy());
-        let unmanaged = unmanaged.map(|list| format!("unmanaged, so no other node will start it: {list}"));
-        rests.into_iter().chain(failed).chain(unmanaged).collect()
-    }
-
-    /// For status.
-    pub(crate) fn maintenance_views(&self) -> Vec<MaintenanceView> {
-        let view = |(subject, order): (MaintenanceSubject, &Maintenance)| MaintenanceView {
-            of: if subject == MaintenanceSubject::All { "all".to_owned() } else { subject.to_string() },
-            by: order.by.clone(),
-            since_ms: order.since_ms,
-        };
-        self.ledger.record().into_iter().flat_map(orders).map(view).collect()
-    }
-
-    /// The first line of status says it: nothing else tells why a service that is down stays down.
-    pub(crate) fn with_maintenance(&self, (health, text): (&'static str, String)) -> (&'static str, String) {
-        let found = self.ledger.record().and_then(|record| {
-            let (subject, order) = orders(record).next()?;
-            Some((subject, order, orders(record).count() - 1))
-        });
-        let degraded = if health == "ok" { "degraded" } else { health };
-        let Some((subject, order, more)) = found else {
-            return match self.first_unmanaged() {
-                Some(unmanaged) => (degraded, format!("{text} {}", unmanaged.sentence())),
-                None => (health, text),
-            };
-        };
-        let what = match (&subject, more) {
-            (MaintenanceSubject::All, _) => "In maintenance".to_owned(),
-            (named, 0) => format!("{named} is in maintenance"),
-            (named, more) => format!("{named} and {more} more are in maintenance"),
-        };
-        let (since, way) = (since(order), way_out(if more > 0 { &MaintenanceSubject::All } else { &subject }));
-        // What follows from it alone need not say so, too.
-        let because = [format!(": {what}."), ": it is in maintenance.".to_owned()];
-        let short = because.iter().find_map(|because| text.strip_suffix(because.as_str()));
-        let text = short.map_or_else(|| text.clone(), |text| format!("{text}."));
-        let text = format!("{text} {what}{since}, neither monitored nor recovered; {way} ends it.");
-        (degraded, text)
-    }
-
-    /// What is meant, and what is said when it is done; else the answer, as where there is nothing to do.
-    fn maintenance_asked(
-        &self,
-        changeable: Result<&Record, Reply>,
-        asked: &Asked,
-    ) -> Result<(MaintenanceSubject, String), Reply> {
-        // A pair whose other half is lost decides nothing before that is fenced, and that waits for the end of maintenance.
-        let record = match changeable {
-            Err(_) if !asked.begins && self.rests_before_fence() => self.ledger.record(),
-            other => Some(other?),
-        };
-        let Some(record) = record else { return Err(refused("this node is not ready".to_owned(), None, false)) };
-        let subject = self.subject_of(record, asked.name.as_deref())?;
-        let nothing = |text: String| Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
-        let known = order_of(record, &subject);
-        if asked.begins {
-            if record.wire_version < MAINTENANCE_FROM {
-                let wire = record.wire_version;
-                let reason = format!("protocol version {wire} is in use, and maintenance needs {MAINTENANCE_FROM}");
-                return Err(refused(reason, self.wire_version_note().as_deref(), false));
-            }
-            if let Some(known) = known {
-                return nothing(format!("Nothing to do: {subject} is in maintenance since {}.", known.since));
-            }
-            let text = format!(
-                "Maintenance of {subject} has begun: nothing is monitored, recovered or moved. {} ends it.",
-                way_out(&subject)
-            );
-            return Ok((subject, text));
-        }
-        if known.is_some() || (subject == MaintenanceSubject::All && !record.maintenance.is_empty()) {
-            return Ok((subject.clone(), format!("Maintenance of {subject} has ended.")));
-        }
-        let wider = match &subject {
-            MaintenanceSubject::Group(group) => record.maintenance_of(group).is_some(),
-            _ => record.maintenance.all.is_some(),
-        };
-        if wider {
-            let all = record.maintenance.all.as_ref().map(|_| MaintenanceSubject::All);
-            let wider = all.or_else(|| orders(record).map(|(subject, _)| subject).next()).unwrap_or(subject.clone());
-            let reason = format!("{subject} is in maintenance because {wider} is");
-            return Err(refused(reason, Some(&format!("{} ends it for all of {wider}", way_out(&wider))), false));
-        }
-        let is_meant = |group: &&GroupSpec| match &subject {
-            MaintenanceSubject::All => true,
-            MaintenanceSubject::Node(node) => record.assignments.get(&group.id).is_some_and(|it| it.node == *node),
-            MaintenanceSubject::Group(id) => group.id == *id,
-        };
-        if let Some(it) = record.model.groups.iter().filter(is_meant).find_map(|group| self.unmanaged(record, group)) {
-            return Err(refused(format!("{}, but not by this command", it.cause), Some(&it.remedy), false));
-        }
-        nothing(match subject {
-            MaintenanceSubject::All => "Nothing to do: nothing is in maintenance.".to_owned(),
-            _ => format!("Nothing to do: {subject} is not in maintenance."),
-        })
+    let mut resting = cluster.ledger.record().into_iter().flat_map(|record| record.maintenance.nodes.keys());
+    match resting.find(|node| others.contains(*node) && (**node == cluster.local || cluster.members.is_alive(node))) {
+        Some(node) => format!("first {}", way_out(&MaintenanceSubject::Node(node.clone()))),
+        None => "see `hearth why GROUP`; after a failure, fix the cause, then `hearth clear`".to_owned(),
     }
 }
 
-impl Requests {
-    /// What begins or ends a maintenance.
-    pub(crate) fn maintaining(
-        &mut self,
-        cluster: &Cluster,
-        changeable: Result<&Record, Reply>,
-        asked: Asked,
-        by: &str,
-    ) -> Result<Wish, Reply> {
-        let (subject, text) = cluster.maintenance_asked(changeable, &asked)?;
-        let verb = if asked.begins { "begins" } else { "ends" };
-        let told = format!("maintenance of {subject} {verb}, by {by}");
-        let request = self.next_request(cluster);
-        let order = Maintenance { by: by.to_owned(), since: asked.since, since_ms: asked.since_ms };
-        let entry = Entry::Maintain { request: request.clone(), subject, begins: asked.begins, order };
-        Ok(Wish::new(request, entry, Goal::Said(text)).told("record", &told))
+/// For whoever stops a node: what no other one starts, though it has stopped here.
+pub(crate) fn kept_down(cluster: &Cluster) -> Vec<String> {
+    let Some(record) = cluster.ledger.record() else { return Vec::new() };
+    let list = |is_one: &dyn Fn(&GroupSpec) -> bool| {
+        let down = record.model.groups.iter().filter(|it| !record.assignments.contains_key(&it.id) && is_one(it));
+        Some(down.map(|group| group.id.as_str()).collect::<Vec<_>>().join(", ")).filter(|list| !list.is_empty())
+    };
+    let rests = list(&|group| record.maintenance_of(&group.id).is_some());
+    let rests = rests.map(|list| {
+        format!(
+            "in maintenance, so no other node starts it: {list}; `hearth maintenance off` on another node ends that"
+        )
+    });
+    let failing = &cluster.failing();
+    let waits = |id: &ResourceId| record.holding_failure(failing, id, &cluster.local).is_some();
+    let has_failed = |group: &GroupSpec| group.resources.iter().any(|it| waits(&it.id));
+    let failed = list(&|group| !failing.is_empty() && record.maintenance_of(&group.id).is_none() && has_failed(group));
+    let failed = failed.map(|list| {
+        format!("failed here before, so no other node starts it: {list}; `hearth clear` on another node ends that")
+    });
+    let unmanaged = list(&|group| cluster.unmanaged(record, group).is_some() && !group.is_copy());
+    let unmanaged = unmanaged.map(|list| format!("unmanaged, so no other node will start it: {list}"));
+    rests.into_iter().chain(failed).chain(unmanaged).collect()
+}
+
+/// For status.
+pub(crate) fn maintenance_views(cluster: &Cluster) -> Vec<MaintenanceView> {
+    let view = |(subject, order): (MaintenanceSubject, &Maintenance)| MaintenanceView {
+        of: if subject == MaintenanceSubject::All { "all".to_owned() } else { subject.to_string() },
+        by: order.by.clone(),
+        since_ms: order.since_ms,
+    };
+    cluster.ledger.record().into_iter().flat_map(orders).map(view).collect()
+}
+
+/// The first line of status says it: nothing else tells why a service that is down stays down.
+pub(crate) fn with_maintenance(cluster: &Cluster, (health, text): (&'static str, String)) -> (&'static str, String) {
+    let found = cluster.ledger.record().and_then(|record| {
+        let (subject, order) = orders(record).next()?;
+        Some((subject, order, orders(record).count() - 1))
+    });
+    let degraded = if health == "ok" { "degraded" } else { health };
+    let Some((subject, order, more)) = found else {
+        return match cluster.first_unmanaged() {
+            Some(unmanaged) => (degraded, format!("{text} {}", unmanaged.sentence())),
+            None => (health, text),
+        };
+    };
+    let what = match (&subject, more) {
+        (MaintenanceSubject::All, _) => "In maintenance".to_owned(),
+        (named, 0) => format!("{named} is in maintenance"),
+        (named, more) => format!("{named} and {more} more are in maintenance"),
+    };
+    let (since, way) = (since(order), way_out(if more > 0 { &MaintenanceSubject::All } else { &subject }));
+    // What follows from it alone need not say so, too.
+    let because = [format!(": {what}."), ": it is in maintenance.".to_owned()];
+    let short = because.iter().find_map(|because| text.strip_suffix(because.as_str()));
+    let text = short.map_or_else(|| text.clone(), |text| format!("{text}."));
+    let text = format!("{text} {what}{since}, neither monitored nor recovered; {way} ends it.");
+    (degraded, text)
+}
+
+/// What is meant, and what is said when it is done; else the answer, as where there is nothing to do.
+fn maintenance_asked(
+    cluster: &Cluster,
+    changeable: Result<&Record, Reply>,
+    asked: &Asked,
+) -> Result<(MaintenanceSubject, String), Reply> {
+    // A pair whose other half is lost decides nothing before that is fenced, and that waits for the end of maintenance.
+    let record = match changeable {
+        Err(_) if !asked.begins && rests_before_fence(cluster) => cluster.ledger.record(),
+        other => Some(other?),
+    };
+    let Some(record) = record else { return Err(refused("this node is not ready".to_owned(), None, false)) };
+    let subject = subject_of(cluster, record, asked.name.as_deref())?;
+    let nothing = |text: String| Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
+    let known = order_of(record, &subject);
+    if asked.begins {
+        if record.wire_version < MAINTENANCE_FROM {
+            let wire = record.wire_version;
+            let reason = format!("protocol version {wire} is in use, and maintenance needs {MAINTENANCE_FROM}");
+            return Err(refused(reason, cluster.wire_version_note().as_deref(), false));
+        }
+        if let Some(known) = known {
+            return nothing(format!("Nothing to do: {subject} is in maintenance since {}.", known.since));
+        }
+        let text = format!(
+            "Maintenance of {subject} has begun: nothing is monitored, recovered or moved. {} ends it.",
+            way_out(&subject)
+        );
+        return Ok((subject, text));
     }
+    if known.is_some() || (subject == MaintenanceSubject::All && !record.maintenance.is_empty()) {
+        return Ok((subject.clone(), format!("Maintenance of {subject} has ended.")));
+    }
+    let wider = match &subject {
+        MaintenanceSubject::Group(group) => record.maintenance_of(group).is_some(),
+        _ => record.maintenance.all.is_some(),
+    };
+    if wider {
+        let all = record.maintenance.all.as_ref().map(|_| MaintenanceSubject::All);
+        let wider = all.or_else(|| orders(record).map(|(subject, _)| subject).next()).unwrap_or(subject.clone());
+        let reason = format!("{subject} is in maintenance because {wider} is");
+        return Err(refused(reason, Some(&format!("{} ends it for all of {wider}", way_out(&wider))), false));
+    }
+    let is_meant = |group: &&GroupSpec| match &subject {
+        MaintenanceSubject::All => true,
+        MaintenanceSubject::Node(node) => record.assignments.get(&group.id).is_some_and(|it| it.node == *node),
+        MaintenanceSubject::Group(id) => group.id == *id,
+    };
+    if let Some(it) = record.model.groups.iter().filter(is_meant).find_map(|group| cluster.unmanaged(record, group)) {
+        return Err(refused(format!("{}, but not by this command", it.cause), Some(&it.remedy), false));
+    }
+    nothing(match subject {
+        MaintenanceSubject::All => "Nothing to do: nothing is in maintenance.".to_owned(),
+        _ => format!("Nothing to do: {subject} is not in maintenance."),
+    })
+}
+
+/// What begins or ends a maintenance.
+pub(crate) fn maintaining(
+    requests: &mut Requests,
+    cluster: &Cluster,
+    changeable: Result<&Record, Reply>,
+    asked: Asked,
+    by: &str,
+) -> Result<Wish, Reply> {
+    let (subject, text) = maintenance_asked(cluster, changeable, &asked)?;
+    let verb = if asked.begins { "begins" } else { "ends" };
+    let told = format!("maintenance of {subject} {verb}, by {by}");
+    let request = requests.next_request(cluster);
+    let order = Maintenance { by: by.to_owned(), since: asked.since, since_ms: asked.since_ms };
+    let entry = Entry::Maintain { request: request.clone(), subject, begins: asked.begins, order };
+    Ok(Wish::new(request, entry, Goal::Said(text)).told("record", &told))
 }

@@ -1,30 +1,27 @@
 //! What people order, and what they are told when it is done.
 
 pub(crate) mod change_nodes;
-mod fence;
 pub(crate) mod maintenance;
-mod move_groups;
+pub(crate) mod move_groups;
 pub(crate) mod overrides;
-mod release;
-mod reload;
+pub(crate) mod release;
+pub(crate) mod reload;
 pub(crate) mod rewrite;
-mod shutdown;
-mod unmanaged;
+pub(crate) mod shutdown;
 
-use crate::Severity;
-use crate::cluster::{Cluster, Shutdown};
+use crate::admin::maintenance::{refused_by_maintenance, way_to_move};
+use crate::cluster::Cluster;
+use crate::cluster::adoption::is_pinned;
 use crate::dc::Dc;
-use crate::effects::event::STOPPING;
 use crate::effects::{Effects, refused};
 use crate::epoch::EpochState;
 use crate::lease::Lease;
-use crate::peers::adoption::is_pinned;
-use crate::requests::names::Named;
+use crate::requests::names::{Named, find};
 use crate::requests::{Goal, Requests, Wish};
 use hearth_cib::{ClearSubject, Entry, Record};
 use hearth_control::{Reply, Which};
 use hearth_scheduler::Alive;
-use hearth_types::{GroupId, GroupSpec, NodeName, Timestamp, plain_name};
+use hearth_types::{GroupId, GroupSpec, NodeName, plain_name};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -39,77 +36,56 @@ pub(crate) struct Moves {
     pub away_from: Option<NodeName>,
 }
 
-impl Cluster {
-    pub(crate) fn chosen(&self, record: &Record, which: &Which, here: bool) -> Result<Vec<GroupId>, Reply> {
-        let named = match which {
-            Which::Groups(names) => names
-                .iter()
-                .map(|name| Ok(self.find(record, name)?.group().id.clone()))
-                .collect::<Result<Vec<GroupId>, Reply>>()?,
-            _ => Vec::new(),
+pub(crate) fn chosen(cluster: &Cluster, record: &Record, which: &Which, here: bool) -> Result<Vec<GroupId>, Reply> {
+    let named = match which {
+        Which::Groups(names) => names
+            .iter()
+            .map(|name| Ok(find(cluster, record, name)?.group().id.clone()))
+            .collect::<Result<Vec<GroupId>, Reply>>()?,
+        _ => Vec::new(),
+    };
+    let mut groups = Vec::new();
+    for group in &record.model.groups {
+        // Local and foreign are seen from the node that gives up, as Heartbeat saw them.
+        let giver = record.assignments.get(&group.id).map(|assignment| &assignment.node);
+        let local = giver.is_some() && group.preferred.first() == giver;
+        let wanted = match which {
+            Which::Groups(_) => named.contains(&group.id),
+            _ if group.is_copy() => false,
+            Which::All => true,
+            Which::Local => local,
+            Which::Foreign => !local,
         };
-        let mut groups = Vec::new();
-        for group in &record.model.groups {
-            // Local and foreign are seen from the node that gives up, as Heartbeat saw them.
-            let giver = record.assignments.get(&group.id).map(|assignment| &assignment.node);
-            let local = giver.is_some() && group.preferred.first() == giver;
-            let wanted = match which {
-                Which::Groups(_) => named.contains(&group.id),
-                _ if group.is_copy() => false,
-                Which::All => true,
-                Which::Local => local,
-                Which::Foreign => !local,
-            };
-            if wanted && group.is_copy() {
-                let text = format!("{} is the copy of {}: no other node has it", group.id, group.preferred[0]);
-                let help = "`hearth maintenance on` keeps Hearth off it; `hearth configure role` stops all copies";
-                return Err(refused(text, Some(help), false));
-            }
-            if wanted && (giver == Some(&self.local)) == here {
-                groups.push(group.id.clone());
-            }
+        if wanted && group.is_copy() {
+            let text = format!("{} is the copy of {}: no other node has it", group.id, group.preferred[0]);
+            let help = "`hearth maintenance on` keeps Hearth off it; `hearth configure role` stops all copies";
+            return Err(refused(text, Some(help), false));
         }
-        Ok(groups)
-    }
-
-    /// What a witness says that is to take something.
-    pub(crate) fn refused_as_witness(&self) -> Option<Reply> {
-        let model = &self.ledger.record().filter(|record| record.model.is_witness(&self.local))?.model;
-        let able = self.config.cluster.nodes.iter().filter(|node| !model.is_witness(node));
-        let able = able.map(NodeName::as_str).collect::<Vec<_>>().join(", ");
-        let help = format!("run `hearth takeover` on one of: {able}");
-        Some(refused(format!("{} is a witness and runs nothing", self.local), Some(&help), false))
-    }
-
-    /// What events call that which a person names by a part of its name.
-    pub(crate) fn subject_named(&self, fx: &Effects, name: String) -> String {
-        let known =
-            fx.events.latest_of(&name).is_some() || self.config.cluster.nodes.iter().any(|it| it.as_str() == name);
-        let found = self.ledger.record().filter(|_| !known).and_then(|record| self.find(record, &name).ok());
-        match found {
-            Some(Named::Group(group)) => group.id.to_string(),
-            Some(Named::Resource(_, resource)) => resource.id.to_string(),
-            None => name,
+        if wanted && (giver == Some(&cluster.local)) == here {
+            groups.push(group.id.clone());
         }
     }
+    Ok(groups)
+}
 
-    pub(crate) fn begin_shutdown(&mut self, fx: &mut Effects, now: Timestamp, by: String, token: Option<u64>) {
-        if let Some(shutdown) = self.shutdown.as_mut() {
-            shutdown.tokens.extend(token);
-            return;
-        }
-        let text = format!("{} is shutting down ({by}).", self.local);
-        fx.events.record_cause(now, Severity::Info, STOPPING, self.local.clone(), text);
-        self.leaving.insert(self.local.clone());
-        self.shutdown = Some(Shutdown {
-            by,
-            since: now,
-            tokens: token.into_iter().collect(),
-            finished: false,
-            leave_at: None,
-            said_at: Timestamp::ZERO,
-            halted: false,
-        });
+/// What a witness says that is to take something.
+pub(crate) fn refused_as_witness(cluster: &Cluster) -> Option<Reply> {
+    let model = &cluster.ledger.record().filter(|record| record.model.is_witness(&cluster.local))?.model;
+    let able = cluster.config.cluster.nodes.iter().filter(|node| !model.is_witness(node));
+    let able = able.map(NodeName::as_str).collect::<Vec<_>>().join(", ");
+    let help = format!("run `hearth takeover` on one of: {able}");
+    Some(refused(format!("{} is a witness and runs nothing", cluster.local), Some(&help), false))
+}
+
+/// What events call that which a person names by a part of its name.
+pub(crate) fn subject_named(cluster: &Cluster, fx: &Effects, name: String) -> String {
+    let known =
+        fx.events.latest_of(&name).is_some() || cluster.config.cluster.nodes.iter().any(|it| it.as_str() == name);
+    let found = cluster.ledger.record().filter(|_| !known).and_then(|record| find(cluster, record, &name).ok());
+    match found {
+        Some(Named::Group(group)) => group.id.to_string(),
+        Some(Named::Resource(_, resource)) => resource.id.to_string(),
+        None => name,
     }
 }
 
@@ -167,69 +143,67 @@ enum Help {
 impl Stays {
     fn refused(&self, cluster: &Cluster) -> Reply {
         let help = match &self.help {
-            Help::Unable(nodes) => cluster.way_to_move(nodes),
+            Help::Unable(nodes) => way_to_move(cluster, nodes),
             Help::Clear(group) => format!("`hearth clear {group}` ends that move; or move {group} itself"),
         };
         refused(self.reason.clone(), Some(&help), false)
     }
 }
 
-impl Dc {
-    /// Groups that would stay and run nothing: they keep nobody from moving the rest.
-    ///
-    /// # Errors
-    /// Why something else would not move, or nothing at all: better said before than after.
-    fn would_stay(
-        &self,
-        cluster: &Cluster,
-        entry: &Entry,
-        groups: &[GroupId],
-        goal: &Goal,
-    ) -> Result<BTreeSet<GroupId>, Stays> {
-        let Some(mut next) = cluster.ledger.record().cloned() else { return Ok(BTreeSet::new()) };
-        if let Err(rejection) = next.apply(next.applied.next(), entry) {
-            return Err(Stays { reason: rejection.to_string(), help: Help::Unable(BTreeSet::new()) });
-        }
-        let mut alive = self.alive(cluster);
-        if let Goal::To(node) = goal {
-            alive.quarantined.remove(node);
-        }
-        // What goes with it, or needs it, may have to stop before.
-        if !alive.rules.is_empty() && !hearth_scheduler::plan(&next, &alive).actions.is_empty() {
-            return Ok(BTreeSet::new());
-        }
-        let actions = hearth_scheduler::plan_for(&next, &alive, groups);
-        let moves: BTreeSet<&GroupId> = actions.iter().filter_map(|action| moved(&action.entry)).collect();
-        let is_there = |group: &GroupId| {
-            let at = next.assignments.get(group);
-            at.is_some_and(|at| goal.is_met_by(&at.node, next.model.group(group)))
-                // Ordered while another move is under way: it is placed when it has stopped.
-                || next.is_on_its_way(group)
-        };
-        let stay: Vec<&GroupId> = groups.iter().filter(|group| !moves.contains(*group) && !is_there(group)).collect();
-        let runs = |group: &GroupId| {
-            let resources = next.model.group(group).map(|group| &group.resources);
-            resources.into_iter().flatten().any(|resource| next.active_nodes(&resource.id).next().is_some())
-        };
-        let busy = stay.iter().find(|group| runs(group)).copied();
-        let Some(stays) = busy.or_else(|| stay.first().copied().filter(|_| stay.len() == groups.len())) else {
-            return Ok(stay.into_iter().cloned().collect());
-        };
-        // Only who is refused asks why.
-        if let Some((other, by)) = earlier_move(&next, &alive, groups) {
-            let reason = format!("{stays} would not move: resources.crm ties it to {other}, which was moved ({by})");
-            return Err(Stays { reason, help: Help::Clear(other) });
-        }
-        let plan = hearth_scheduler::plan(&next, &alive);
-        let Some(placement) = plan.placements.iter().find(|placement| placement.group == *stays) else {
-            return Ok(BTreeSet::new());
-        };
-        let against: Vec<String> =
-            placement.alternatives.iter().map(|other| format!("{}: {}", other.node, other.against)).collect();
-        let against = if against.is_empty() { placement.reason.clone() } else { against.join("; ") };
-        let unable = placement.alternatives.iter().filter(|other| !other.could_run).map(|other| other.node.clone());
-        Err(Stays { reason: format!("{stays} would not move ({against})"), help: Help::Unable(unable.collect()) })
+/// Groups that would stay and run nothing: they keep nobody from moving the rest.
+///
+/// # Errors
+/// Why something else would not move, or nothing at all: better said before than after.
+fn would_stay(
+    dc: &Dc,
+    cluster: &Cluster,
+    entry: &Entry,
+    groups: &[GroupId],
+    goal: &Goal,
+) -> Result<BTreeSet<GroupId>, Stays> {
+    let Some(mut next) = cluster.ledger.record().cloned() else { return Ok(BTreeSet::new()) };
+    if let Err(rejection) = next.apply(next.applied.next(), entry) {
+        return Err(Stays { reason: rejection.to_string(), help: Help::Unable(BTreeSet::new()) });
     }
+    let mut alive = dc.alive(cluster);
+    if let Goal::To(node) = goal {
+        alive.quarantined.remove(node);
+    }
+    // What goes with it, or needs it, may have to stop before.
+    if !alive.rules.is_empty() && !hearth_scheduler::plan(&next, &alive).actions.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let actions = hearth_scheduler::plan_for(&next, &alive, groups);
+    let moves: BTreeSet<&GroupId> = actions.iter().filter_map(|action| moved(&action.entry)).collect();
+    let is_there = |group: &GroupId| {
+        let at = next.assignments.get(group);
+        at.is_some_and(|at| goal.is_met_by(&at.node, next.model.group(group)))
+            // Ordered while another move is under way: it is placed when it has stopped.
+            || next.is_on_its_way(group)
+    };
+    let stay: Vec<&GroupId> = groups.iter().filter(|group| !moves.contains(*group) && !is_there(group)).collect();
+    let runs = |group: &GroupId| {
+        let resources = next.model.group(group).map(|group| &group.resources);
+        resources.into_iter().flatten().any(|resource| next.active_nodes(&resource.id).next().is_some())
+    };
+    let busy = stay.iter().find(|group| runs(group)).copied();
+    let Some(stays) = busy.or_else(|| stay.first().copied().filter(|_| stay.len() == groups.len())) else {
+        return Ok(stay.into_iter().cloned().collect());
+    };
+    // Only who is refused asks why.
+    if let Some((other, by)) = earlier_move(&next, &alive, groups) {
+        let reason = format!("{stays} would not move: resources.crm ties it to {other}, which was moved ({by})");
+        return Err(Stays { reason, help: Help::Clear(other) });
+    }
+    let plan = hearth_scheduler::plan(&next, &alive);
+    let Some(placement) = plan.placements.iter().find(|placement| placement.group == *stays) else {
+        return Ok(BTreeSet::new());
+    };
+    let against: Vec<String> =
+        placement.alternatives.iter().map(|other| format!("{}: {}", other.node, other.against)).collect();
+    let against = if against.is_empty() { placement.reason.clone() } else { against.join("; ") };
+    let unable = placement.alternatives.iter().filter(|other| !other.could_run).map(|other| other.node.clone());
+    Err(Stays { reason: format!("{stays} would not move ({against})"), help: Help::Unable(unable.collect()) })
 }
 
 /// Another group without whose earlier move something would follow from this one, and who ordered that.
@@ -260,117 +234,115 @@ fn moved(entry: &Entry) -> Option<&GroupId> {
     }
 }
 
-impl Requests {
-    /// What moves groups. `by`: who wants it, as the record keeps it.
-    pub(crate) fn moving(
-        &mut self,
-        cluster: &Cluster,
-        dc: &Dc,
-        moves: Moves,
-        by: String,
-        wait: bool,
-    ) -> Result<Wish, Reply> {
-        let Moves { mut groups, to, away_from } = moves;
-        if groups.is_empty() {
-            let text = match to {
-                Some(_) => "Nothing to do: no other node runs that.".to_owned(),
-                None => "Nothing to do: this node does not run that.".to_owned(),
-            };
-            return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
-        }
-        if let Some(answer) = cluster.refused_by_maintenance(&groups) {
-            return Err(answer);
-        }
-        let request = self.next_request(cluster);
-        let goal = match (&to, &away_from) {
-            (Some(to), _) => Goal::To(to.clone()),
-            (None, Some(from)) => Goal::AwayFrom(from.clone()),
-            (None, None) => Goal::Applied,
+/// What moves groups. `by`: who wants it, as the record keeps it.
+pub(crate) fn moving(
+    requests: &mut Requests,
+    cluster: &Cluster,
+    dc: &Dc,
+    moves: Moves,
+    by: String,
+    wait: bool,
+) -> Result<Wish, Reply> {
+    let Moves { mut groups, to, away_from } = moves;
+    if groups.is_empty() {
+        let text = match to {
+            Some(_) => "Nothing to do: no other node runs that.".to_owned(),
+            None => "Nothing to do: this node does not run that.".to_owned(),
         };
-        let mut entry = Entry::Move { request: request.clone(), groups: groups.clone(), to, away_from, by: by.clone() };
-        match dc.would_stay(cluster, &entry, &groups, &goal) {
-            Ok(idle) => leave_out(&idle, &mut groups, &mut entry),
-            Err(stays) => return Err(stays.refused(cluster)),
-        }
-        Ok(Wish { groups, wait, ..Wish::new(request, entry, goal) }.told("record", &by))
+        return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
     }
+    if let Some(answer) = refused_by_maintenance(cluster, &groups) {
+        return Err(answer);
+    }
+    let request = requests.next_request(cluster);
+    let goal = match (&to, &away_from) {
+        (Some(to), _) => Goal::To(to.clone()),
+        (None, Some(from)) => Goal::AwayFrom(from.clone()),
+        (None, None) => Goal::Applied,
+    };
+    let mut entry = Entry::Move { request: request.clone(), groups: groups.clone(), to, away_from, by: by.clone() };
+    match would_stay(dc, cluster, &entry, &groups, &goal) {
+        Ok(idle) => leave_out(&idle, &mut groups, &mut entry),
+        Err(stays) => return Err(stays.refused(cluster)),
+    }
+    Ok(Wish { groups, wait, ..Wish::new(request, entry, goal) }.told("record", &by))
+}
 
-    /// What brings every group to its preferred node.
-    pub(crate) fn failing_back(
-        &mut self,
-        cluster: &Cluster,
-        dc: &Dc,
-        record: &Record,
-        wait: bool,
-        by: &str,
-    ) -> Result<Wish, Reply> {
-        let away = |group: &&GroupSpec| {
-            let node = record.assignments.get(&group.id).map(|assignment| &assignment.node);
-            // What resources.crm places has no home in this sense: it is where its scores are best.
-            node.is_some() && !group.preferred.is_empty() && node != group.preferred.first()
-        };
-        let mut groups: Vec<GroupId> = record.model.groups.iter().filter(away).map(|group| group.id.clone()).collect();
-        // An adopted group of resources.crm has no preferred node: without its pin, its scores decide.
-        let is_unpinned = |group: &&GroupSpec| is_pinned(record, &group.id) && !away(group);
-        let unpinned: Vec<GroupId> = record.model.groups.iter().filter(is_unpinned).map(|it| it.id.clone()).collect();
-        if groups.is_empty() && !unpinned.is_empty() {
-            let (request, by) = (self.next_request(cluster), format!("failback by {by}"));
-            let entry = Entry::Failback { request: request.clone(), groups: unpinned, by: by.clone() };
-            let goal = Goal::Said("The adopted groups are no longer pinned, and may move now.".to_owned());
-            return Ok(Wish::new(request, entry, goal).told("record", &by));
-        }
-        if groups.is_empty() {
-            let text = "Nothing to do: every group runs on its preferred node.".to_owned();
-            return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
-        }
-        if let Some(answer) = cluster.refused_by_maintenance(&groups) {
-            return Err(answer);
-        }
-        let request = self.next_request(cluster);
-        let by = format!("failback by {by}");
-        let mut entry = Entry::Failback { request: request.clone(), groups: groups.clone(), by: by.clone() };
-        match dc.would_stay(cluster, &entry, &groups, &Goal::Home) {
-            Ok(idle) => leave_out(&idle, &mut groups, &mut entry),
-            Err(stays) => return Err(stays.refused(cluster)),
-        }
-        if let Entry::Failback { groups: named, .. } = &mut entry {
-            named.extend(unpinned);
-        }
-        Ok(Wish { groups, wait, ..Wish::new(request, entry, Goal::Home) }.told("record", &by))
+/// What brings every group to its preferred node.
+pub(crate) fn failing_back(
+    requests: &mut Requests,
+    cluster: &Cluster,
+    dc: &Dc,
+    record: &Record,
+    wait: bool,
+    by: &str,
+) -> Result<Wish, Reply> {
+    let away = |group: &&GroupSpec| {
+        let node = record.assignments.get(&group.id).map(|assignment| &assignment.node);
+        // What resources.crm places has no home in this sense: it is where its scores are best.
+        node.is_some() && !group.preferred.is_empty() && node != group.preferred.first()
+    };
+    let mut groups: Vec<GroupId> = record.model.groups.iter().filter(away).map(|group| group.id.clone()).collect();
+    // An adopted group of resources.crm has no preferred node: without its pin, its scores decide.
+    let is_unpinned = |group: &&GroupSpec| is_pinned(record, &group.id) && !away(group);
+    let unpinned: Vec<GroupId> = record.model.groups.iter().filter(is_unpinned).map(|it| it.id.clone()).collect();
+    if groups.is_empty() && !unpinned.is_empty() {
+        let (request, by) = (requests.next_request(cluster), format!("failback by {by}"));
+        let entry = Entry::Failback { request: request.clone(), groups: unpinned, by: by.clone() };
+        let goal = Goal::Said("The adopted groups are no longer pinned, and may move now.".to_owned());
+        return Ok(Wish::new(request, entry, goal).told("record", &by));
     }
+    if groups.is_empty() {
+        let text = "Nothing to do: every group runs on its preferred node.".to_owned();
+        return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
+    }
+    if let Some(answer) = refused_by_maintenance(cluster, &groups) {
+        return Err(answer);
+    }
+    let request = requests.next_request(cluster);
+    let by = format!("failback by {by}");
+    let mut entry = Entry::Failback { request: request.clone(), groups: groups.clone(), by: by.clone() };
+    match would_stay(dc, cluster, &entry, &groups, &Goal::Home) {
+        Ok(idle) => leave_out(&idle, &mut groups, &mut entry),
+        Err(stays) => return Err(stays.refused(cluster)),
+    }
+    if let Entry::Failback { groups: named, .. } = &mut entry {
+        named.extend(unpinned);
+    }
+    Ok(Wish { groups, wait, ..Wish::new(request, entry, Goal::Home) }.told("record", &by))
+}
 
-    /// What forgets failures: of one resource or group, or all.
-    pub(crate) fn clearing(
-        &mut self,
-        cluster: &Cluster,
-        record: &Record,
-        subject: Option<&str>,
-    ) -> Result<Wish, Reply> {
-        let subject = match subject.map(|name| cluster.find(record, name)).transpose()? {
-            None => ClearSubject::All,
-            Some(Named::Group(group)) => ClearSubject::Group(group.id.clone()),
-            Some(Named::Resource(_, resource)) => ClearSubject::Resource(resource.id.clone()),
-        };
-        let is_meant = |moved: &GroupId| match &subject {
-            ClearSubject::All => true,
-            ClearSubject::Group(group) => group == moved,
-            ClearSubject::Resource(id) => record.model.resource(id).is_some_and(|(group, _)| group.id == *moved),
-        };
-        // Who is placed by scores goes where they put it; others stay.
-        let is_wished = |group: &GroupId| cluster.rules().names(plain_name(group.as_str()).0);
-        let moved: Vec<&str> =
-            record.placements.keys().filter(|id| is_meant(id) && is_wished(id)).map(GroupId::as_str).collect();
-        let goal = match moved[..] {
-            [] => Goal::Applied,
-            _ => Goal::Said(format!(
-                "Failures are cleared. {} is where resources.crm wants it again, whoever moved it.",
-                moved.join(", ")
-            )),
-        };
-        let request = self.next_request(cluster);
-        let entry = Entry::Clear { request: request.clone(), subject };
-        Ok(Wish::new(request, entry, goal))
-    }
+/// What forgets failures: of one resource or group, or all.
+pub(crate) fn clearing(
+    requests: &mut Requests,
+    cluster: &Cluster,
+    record: &Record,
+    subject: Option<&str>,
+) -> Result<Wish, Reply> {
+    let subject = match subject.map(|name| find(cluster, record, name)).transpose()? {
+        None => ClearSubject::All,
+        Some(Named::Group(group)) => ClearSubject::Group(group.id.clone()),
+        Some(Named::Resource(_, resource)) => ClearSubject::Resource(resource.id.clone()),
+    };
+    let is_meant = |moved: &GroupId| match &subject {
+        ClearSubject::All => true,
+        ClearSubject::Group(group) => group == moved,
+        ClearSubject::Resource(id) => record.model.resource(id).is_some_and(|(group, _)| group.id == *moved),
+    };
+    // Who is placed by scores goes where they put it; others stay.
+    let is_wished = |group: &GroupId| cluster.rules().names(plain_name(group.as_str()).0);
+    let moved: Vec<&str> =
+        record.placements.keys().filter(|id| is_meant(id) && is_wished(id)).map(GroupId::as_str).collect();
+    let goal = match moved[..] {
+        [] => Goal::Applied,
+        _ => Goal::Said(format!(
+            "Failures are cleared. {} is where resources.crm wants it again, whoever moved it.",
+            moved.join(", ")
+        )),
+    };
+    let request = requests.next_request(cluster);
+    let entry = Entry::Clear { request: request.clone(), subject };
+    Ok(Wish::new(request, entry, goal))
 }
 
 /// Takes groups out of an order.

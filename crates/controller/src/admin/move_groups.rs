@@ -3,49 +3,48 @@
 use crate::admin::Moves;
 use crate::cluster::Cluster;
 use crate::effects::refused;
+use crate::requests::names::find;
 use hearth_cib::Record;
 use hearth_control::Reply;
 use hearth_types::{GroupId, NodeName, promoted_name};
 
-impl Cluster {
-    /// What is named, or everything that runs on `from`, to that node or to any other one.
-    pub(crate) fn to_move(
-        &self,
-        record: &Record,
-        name: Option<&str>,
-        from: Option<&str>,
-        to: Option<String>,
-    ) -> Result<Moves, Reply> {
-        let known = |name: &str| super::known_node(record, name);
-        let to = to.as_deref().map(known).transpose()?;
-        if let Some(to) = to.as_ref().filter(|to| record.model.is_witness(to) || !record.is_admitted(to)) {
-            let why = if record.model.is_witness(to) { "is a witness and runs nothing" } else { "is offline" };
-            return Err(refused(format!("{to} {why}"), Some("name another node, or none"), false));
-        }
-        let node_of = |group: &GroupId| record.assignments.get(group).map(|assignment| assignment.node.clone());
-        let Some(name) = name else {
-            let from = from.map(known).transpose()?.unwrap_or_else(|| self.local.clone());
-            // A copy of a clone has no other node to go to.
-            let is_bound = |group: &hearth_types::GroupSpec| group.preferred.last().is_some_and(NodeName::is_nobody);
-            let groups = record.model.groups.iter().filter(|group| !is_bound(group) || group.preferred.len() > 2);
-            let groups = groups.map(|group| group.id.clone()).filter(|group| node_of(group).as_ref() == Some(&from));
-            return Ok(Moves { groups: groups.collect(), to, away_from: Some(from) });
-        };
-        // Of a promotable clone its promoted role moves.
-        let right = GroupId::from(promoted_name(name, 0));
-        let group = match record.model.group(&right) {
-            Some(group) => group.id.clone(),
-            None => self.find(record, name)?.group().id.clone(),
-        };
-        let Some(current) = node_of(&group) else {
-            let help = format!("`hearth why {group}` says why");
-            return Err(refused(format!("{group} runs nowhere"), Some(&help), false));
-        };
-        if to.as_ref() == Some(&current) {
-            let text = format!("Nothing to do: {group} runs on {current}.");
-            return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
-        }
-        let away_from = to.is_none().then_some(current);
-        Ok(Moves { groups: vec![group], to, away_from })
+/// What is named, or everything that runs on `from`, to that node or to any other one.
+pub(crate) fn to_move(
+    cluster: &Cluster,
+    record: &Record,
+    name: Option<&str>,
+    from: Option<&str>,
+    to: Option<String>,
+) -> Result<Moves, Reply> {
+    let known = |name: &str| super::known_node(record, name);
+    let to = to.as_deref().map(known).transpose()?;
+    if let Some(to) = to.as_ref().filter(|to| record.model.is_witness(to) || !record.is_admitted(to)) {
+        let why = if record.model.is_witness(to) { "is a witness and runs nothing" } else { "is offline" };
+        return Err(refused(format!("{to} {why}"), Some("name another node, or none"), false));
     }
+    let node_of = |group: &GroupId| record.assignments.get(group).map(|assignment| assignment.node.clone());
+    let Some(name) = name else {
+        let from = from.map(known).transpose()?.unwrap_or_else(|| cluster.local.clone());
+        // A copy of a clone has no other node to go to.
+        let is_bound = |group: &hearth_types::GroupSpec| group.preferred.last().is_some_and(NodeName::is_nobody);
+        let groups = record.model.groups.iter().filter(|group| !is_bound(group) || group.preferred.len() > 2);
+        let groups = groups.map(|group| group.id.clone()).filter(|group| node_of(group).as_ref() == Some(&from));
+        return Ok(Moves { groups: groups.collect(), to, away_from: Some(from) });
+    };
+    // Of a promotable clone its promoted role moves.
+    let right = GroupId::from(promoted_name(name, 0));
+    let group = match record.model.group(&right) {
+        Some(group) => group.id.clone(),
+        None => find(cluster, record, name)?.group().id.clone(),
+    };
+    let Some(current) = node_of(&group) else {
+        let help = format!("`hearth why {group}` says why");
+        return Err(refused(format!("{group} runs nowhere"), Some(&help), false));
+    };
+    if to.as_ref() == Some(&current) {
+        let text = format!("Nothing to do: {group} runs on {current}.");
+        return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
+    }
+    let away_from = to.is_none().then_some(current);
+    Ok(Moves { groups: vec![group], to, away_from })
 }

@@ -1,8 +1,9 @@
 //! `hearth node standby` and `online`, and `hearth resource stop`, `start` and `restart`.
 
+use crate::admin::maintenance::refused_by_maintenance;
 use crate::cluster::Cluster;
 use crate::effects::refused;
-use crate::requests::names::Named;
+use crate::requests::names::{Named, find};
 use crate::requests::overrides::is_running;
 use crate::requests::{Goal, Requests, Wish};
 use hearth_cib::{Entry, OVERRIDES_FROM, Override, Record};
@@ -28,146 +29,146 @@ fn running_groups(record: &Record) -> impl Iterator<Item = &GroupSpec> {
     record.model.groups.iter().filter(|group| is_running(record, group))
 }
 
-impl Cluster {
-    /// Validates `hearth node standby` or `online`.
-    pub(crate) fn standby_command(
-        &self,
-        record: &Record,
-        name: Option<&str>,
-        on: bool,
-        force: bool,
-    ) -> Result<Command, Reply> {
-        let node = name.map_or_else(|| Ok(self.local.clone()), |name| super::known_node(record, name))?;
-        if record.overrides.standby.contains_key(&node) == on {
-            return nothing_to_do(&format!("{node} is {} in standby", if on { "already" } else { "not" }));
-        }
-        if !on {
-            return Ok(Command { change: Override::Online(node), groups: Vec::new() });
-        }
-        let assigned: Vec<GroupId> =
-            record.assignments.iter().filter(|(_, it)| it.node == node).map(|(group, _)| group.clone()).collect();
-        self.refused_by_maintenance(&assigned).map_or(Ok(()), Err)?;
-        let is_available = |other: &NodeName| {
-            let is_online = record.is_admitted(other) && (*other == self.local || self.is_there(other));
-            let is_busy = record.overrides.standby.contains_key(other) || record.maintenance.nodes.contains_key(other);
-            *other != node && is_online && !is_busy && !record.model.is_witness(other)
-        };
-        if !force && !assigned.is_empty() && !record.node_order.iter().any(is_available) {
-            let reason = format!("no other node is available, so the resources of {node} would stop");
-            return Err(refused(reason, Some("bring another node online first, or add --force"), false));
-        }
-        let can_run_elsewhere = |group: &&GroupSpec| !group.is_copy() || !assigned.contains(&group.id);
-        let groups = running_groups(record).filter(can_run_elsewhere).map(|group| group.id.clone()).collect();
-        Ok(Command { change: Override::Standby(node), groups })
+/// Validates `hearth node standby` or `online`.
+pub(crate) fn standby_command(
+    cluster: &Cluster,
+    record: &Record,
+    name: Option<&str>,
+    on: bool,
+    force: bool,
+) -> Result<Command, Reply> {
+    let node = name.map_or_else(|| Ok(cluster.local.clone()), |name| super::known_node(record, name))?;
+    if record.overrides.standby.contains_key(&node) == on {
+        return nothing_to_do(&format!("{node} is {} in standby", if on { "already" } else { "not" }));
     }
-
-    /// Validates `hearth resource stop`, `start` or `restart`.
-    pub(crate) fn resource_command(
-        &self,
-        record: &Record,
-        action: ResourceAction,
-        name: &str,
-    ) -> Result<Command, Reply> {
-        let members = self.members_named(record, name, action)?;
-        let groups: BTreeSet<&GroupId> = members.iter().map(|(group, _)| &group.id).collect();
-        self.refused_by_maintenance(&groups.into_iter().cloned().collect::<Vec<_>>()).map_or(Ok(()), Err)?;
-        let names = |disabled: bool| -> Vec<String> {
-            let mut seen = BTreeSet::new();
-            let specs =
-                members.iter().map(|(_, it)| it).filter(|it| record.overrides.disabled_by(it).is_some() == disabled);
-            specs.map(|it| it.primitive()).filter(|name| seen.insert(*name)).map(str::to_owned).collect()
-        };
-        match action {
-            ResourceAction::Stop if names(false).is_empty() => nothing_to_do(&format!("{name} is already disabled")),
-            ResourceAction::Stop => Ok(Command { change: Override::Disable(names(false)), groups: Vec::new() }),
-            ResourceAction::Start => {
-                self.check_startable(record, &members, name)?;
-                if names(true).is_empty() {
-                    return nothing_to_do(&format!("{name} is not disabled; `hearth why {name}` explains its state"));
-                }
-                let single = members.first().filter(|(_, it)| !it.is_copy()).map(|(group, _)| group.id.clone());
-                Ok(Command { change: Override::Enable(names(true)), groups: single.into_iter().collect() })
-            }
-            ResourceAction::Restart => {
-                let is_active =
-                    |it: &&ResourceSpec| record.active_nodes(&it.id).any(|node| record.wants(&it.id, node).is_some());
-                let ids: Vec<_> = members.iter().map(|(_, it)| *it).filter(is_active).map(|it| it.id.clone()).collect();
-                if ids.is_empty() {
-                    return Err(refused(
-                        format!("{name} is not running"),
-                        Some(&format!("`hearth why {name}` says why")),
-                        false,
-                    ));
-                }
-                let groups = running_groups(record).map(|group| group.id.clone()).collect();
-                Ok(Command { change: Override::Restart(ids), groups })
-            }
-        }
+    if !on {
+        return Ok(Command { change: Override::Online(node), groups: Vec::new() });
     }
-
-    /// Refuses to enable resources that would stay stopped for a reason that another command removes.
-    fn check_startable(&self, record: &Record, members: &Members<'_>, name: &str) -> Result<(), Reply> {
-        let Some((group, first)) = members.first() else { return Ok(()) };
-        let unit = plain_name(group.id.as_str()).0;
-        if self.rules().is_off(unit) {
-            let help = format!("run `hearth configure role {unit} Started`");
-            return Err(refused(format!("{name} is stopped by resources.crm"), Some(&help), false));
-        }
-        let mut earlier = group.resources.iter().take_while(|member| member.id != first.id);
-        match earlier.find(|member| record.overrides.disabled_by(member).is_some()).map(ResourceSpec::primitive) {
-            Some(other) => {
-                let reason = format!("{name} needs {other}, which is disabled");
-                Err(refused(reason, Some(&format!("first `hearth resource start {other}`")), false))
-            }
-            None => Ok(()),
-        }
+    let assigned: Vec<GroupId> =
+        record.assignments.iter().filter(|(_, it)| it.node == node).map(|(group, _)| group.clone()).collect();
+    refused_by_maintenance(cluster, &assigned).map_or(Ok(()), Err)?;
+    let is_available = |other: &NodeName| {
+        let is_online = record.is_admitted(other) && (*other == cluster.local || cluster.is_there(other));
+        let is_busy = record.overrides.standby.contains_key(other) || record.maintenance.nodes.contains_key(other);
+        *other != node && is_online && !is_busy && !record.model.is_witness(other)
+    };
+    if !force && !assigned.is_empty() && !record.node_order.iter().any(is_available) {
+        let reason = format!("no other node is available, so the resources of {node} would stop");
+        return Err(refused(reason, Some("bring another node online first, or add --force"), false));
     }
+    let can_run_elsewhere = |group: &&GroupSpec| !group.is_copy() || !assigned.contains(&group.id);
+    let groups = running_groups(record).filter(can_run_elsewhere).map(|group| group.id.clone()).collect();
+    Ok(Command { change: Override::Standby(node), groups })
+}
 
-    /// Returns the resources that a name stands for. The name of a clone or of its primitive stands for all instances.
-    fn members_named<'a>(&self, record: &'a Record, name: &str, action: ResourceAction) -> Result<Members<'a>, Reply> {
-        let is_instance = |(group, it): &(&GroupSpec, &ResourceSpec)| {
-            it.is_copy() && !it.is_right() && (it.primitive() == name || plain_name(group.id.as_str()).0 == name)
-        };
-        let instances: Members<'a> = record.model.resources().filter(is_instance).collect();
-        if !instances.is_empty() {
-            return Ok(instances);
-        }
-        let members: Members<'a> = match self.find(record, name)? {
-            Named::Group(group) => group.resources.iter().map(|member| (group, member)).collect(),
-            Named::Resource(group, member) => vec![(group, member)],
-        };
-        match members.first().filter(|(_, it)| it.is_copy() && action != ResourceAction::Restart) {
-            Some((group, _)) => {
-                let clone = plain_name(group.id.as_str()).0;
-                let help = format!(
-                    "name the clone {clone} for all instances; to keep it off one node, add a location with -inf"
-                );
-                Err(refused(format!("{} is only one part of a clone", group.id), Some(&help), false))
+/// Validates `hearth resource stop`, `start` or `restart`.
+pub(crate) fn resource_command(
+    cluster: &Cluster,
+    record: &Record,
+    action: ResourceAction,
+    name: &str,
+) -> Result<Command, Reply> {
+    let members = members_named(cluster, record, name, action)?;
+    let groups: BTreeSet<&GroupId> = members.iter().map(|(group, _)| &group.id).collect();
+    refused_by_maintenance(cluster, &groups.into_iter().cloned().collect::<Vec<_>>()).map_or(Ok(()), Err)?;
+    let names = |disabled: bool| -> Vec<String> {
+        let mut seen = BTreeSet::new();
+        let specs =
+            members.iter().map(|(_, it)| it).filter(|it| record.overrides.disabled_by(it).is_some() == disabled);
+        specs.map(|it| it.primitive()).filter(|name| seen.insert(*name)).map(str::to_owned).collect()
+    };
+    match action {
+        ResourceAction::Stop if names(false).is_empty() => nothing_to_do(&format!("{name} is already disabled")),
+        ResourceAction::Stop => Ok(Command { change: Override::Disable(names(false)), groups: Vec::new() }),
+        ResourceAction::Start => {
+            check_startable(cluster, record, &members, name)?;
+            if names(true).is_empty() {
+                return nothing_to_do(&format!("{name} is not disabled; `hearth why {name}` explains its state"));
             }
-            None => Ok(members),
+            let single = members.first().filter(|(_, it)| !it.is_copy()).map(|(group, _)| group.id.clone());
+            Ok(Command { change: Override::Enable(names(true)), groups: single.into_iter().collect() })
+        }
+        ResourceAction::Restart => {
+            let is_active =
+                |it: &&ResourceSpec| record.active_nodes(&it.id).any(|node| record.wants(&it.id, node).is_some());
+            let ids: Vec<_> = members.iter().map(|(_, it)| *it).filter(is_active).map(|it| it.id.clone()).collect();
+            if ids.is_empty() {
+                return Err(refused(
+                    format!("{name} is not running"),
+                    Some(&format!("`hearth why {name}` says why")),
+                    false,
+                ));
+            }
+            let groups = running_groups(record).map(|group| group.id.clone()).collect();
+            Ok(Command { change: Override::Restart(ids), groups })
         }
     }
 }
 
-impl Requests {
-    /// Turns a valid command into a request to the DC.
-    pub(crate) fn overriding(
-        &mut self,
-        cluster: &Cluster,
-        command: Command,
-        wait: bool,
-        by: &str,
-    ) -> Result<Wish, Reply> {
-        let wire = cluster.in_use();
-        if wire < OVERRIDES_FROM {
-            let reason = format!("protocol version {wire} is in use, and this command needs {OVERRIDES_FROM}");
-            return Err(refused(reason, cluster.wire_version_note().as_deref(), false));
-        }
-        let Command { change, groups } = command;
-        let request = self.next_request(cluster);
-        let told = format!("{change} by {by}");
-        let entry = Entry::Override { request: request.clone(), change: change.clone(), by: by.to_owned() };
-        let goal = Goal::Overridden { change, checked: None };
-        Ok(Wish { groups, wait, ..Wish::new(request, entry, goal) }.told("record", &told))
+/// Refuses to enable resources that would stay stopped for a reason that another command removes.
+fn check_startable(cluster: &Cluster, record: &Record, members: &Members<'_>, name: &str) -> Result<(), Reply> {
+    let Some((group, first)) = members.first() else { return Ok(()) };
+    let unit = plain_name(group.id.as_str()).0;
+    if cluster.rules().is_off(unit) {
+        let help = format!("run `hearth configure role {unit} Started`");
+        return Err(refused(format!("{name} is stopped by resources.crm"), Some(&help), false));
     }
+    let mut earlier = group.resources.iter().take_while(|member| member.id != first.id);
+    match earlier.find(|member| record.overrides.disabled_by(member).is_some()).map(ResourceSpec::primitive) {
+        Some(other) => {
+            let reason = format!("{name} needs {other}, which is disabled");
+            Err(refused(reason, Some(&format!("first `hearth resource start {other}`")), false))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Returns the resources that a name stands for. The name of a clone or of its primitive stands for all instances.
+fn members_named<'a>(
+    cluster: &Cluster,
+    record: &'a Record,
+    name: &str,
+    action: ResourceAction,
+) -> Result<Members<'a>, Reply> {
+    let is_instance = |(group, it): &(&GroupSpec, &ResourceSpec)| {
+        it.is_copy() && !it.is_right() && (it.primitive() == name || plain_name(group.id.as_str()).0 == name)
+    };
+    let instances: Members<'a> = record.model.resources().filter(is_instance).collect();
+    if !instances.is_empty() {
+        return Ok(instances);
+    }
+    let members: Members<'a> = match find(cluster, record, name)? {
+        Named::Group(group) => group.resources.iter().map(|member| (group, member)).collect(),
+        Named::Resource(group, member) => vec![(group, member)],
+    };
+    match members.first().filter(|(_, it)| it.is_copy() && action != ResourceAction::Restart) {
+        Some((group, _)) => {
+            let clone = plain_name(group.id.as_str()).0;
+            let help =
+                format!("name the clone {clone} for all instances; to keep it off one node, add a location with -inf");
+            Err(refused(format!("{} is only one part of a clone", group.id), Some(&help), false))
+        }
+        None => Ok(members),
+    }
+}
+
+/// Turns a valid command into a request to the DC.
+pub(crate) fn overriding(
+    requests: &mut Requests,
+    cluster: &Cluster,
+    command: Command,
+    wait: bool,
+    by: &str,
+) -> Result<Wish, Reply> {
+    let wire = cluster.in_use();
+    if wire < OVERRIDES_FROM {
+        let reason = format!("protocol version {wire} is in use, and this command needs {OVERRIDES_FROM}");
+        return Err(refused(reason, cluster.wire_version_note().as_deref(), false));
+    }
+    let Command { change, groups } = command;
+    let request = requests.next_request(cluster);
+    let told = format!("{change} by {by}");
+    let entry = Entry::Override { request: request.clone(), change: change.clone(), by: by.to_owned() };
+    let goal = Goal::Overridden { change, checked: None };
+    Ok(Wish { groups, wait, ..Wish::new(request, entry, goal) }.told("record", &told))
 }

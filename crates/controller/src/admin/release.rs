@@ -8,24 +8,22 @@ use hearth_cib::{Entry, release_order};
 use hearth_control::Reply;
 use hearth_types::{NodeName, Timestamp};
 
-impl Requests {
-    /// What ends the quarantine of a node.
-    pub(crate) fn releasing(
-        &mut self,
-        cluster: &Cluster,
-        flaps: &FlapDamping,
-        now: Timestamp,
-        node: NodeName,
-        by: &str,
-    ) -> Result<Wish, Reply> {
-        // Each node counts losses by itself and forgets them when it restarts. Only the DC's count is in force.
-        if node != cluster.local && cluster.ledger.is_dc() && flaps.quarantined(now, &node).is_none() {
-            let reason = format!("{node} is not quarantined");
-            return Err(refused(reason, Some("see `hearth status`"), false));
-        }
-        let request = self.next_request(cluster);
-        let text = release_order(&node, by);
-        let entry = Entry::Failback { request: request.clone(), groups: Vec::new(), by: text.clone() };
-        Ok(Wish::new(request, entry, Goal::Released(node.clone())).told(&node, &text))
+/// What ends the quarantine of a node.
+pub(crate) fn releasing(
+    requests: &mut Requests,
+    cluster: &Cluster,
+    flaps: &FlapDamping,
+    now: Timestamp,
+    node: NodeName,
+    by: &str,
+) -> Result<Wish, Reply> {
+    // Each node counts losses by itself and forgets them when it restarts. Only the DC's count is in force.
+    if node != cluster.local && cluster.ledger.is_dc() && flaps.quarantined(now, &node).is_none() {
+        let reason = format!("{node} is not quarantined");
+        return Err(refused(reason, Some("see `hearth status`"), false));
     }
+    let request = requests.next_request(cluster);
+    let text = release_order(&node, by);
+    let entry = Entry::Failback { request: request.clone(), groups: Vec::new(), by: text.clone() };
+    Ok(Wish::new(request, entry, Goal::Released(node.clone())).told(&node, &text))
 }

@@ -1,151 +1,125 @@
 //! New files under what runs: what of them may not be taken over now, and what follows when they are.
 
-use crate::Severity;
 use crate::cluster::Cluster;
-use crate::effects::Effects;
 use crate::lease::Lease;
-use hearth_config::{Config, Medium, kept_paths};
+use hearth_config::{Config, kept_paths};
 use hearth_membership::PeerView;
 use hearth_types::{LinkId, NodeName, Timestamp};
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::time::Duration;
 
-impl Cluster {
-    /// Why a peer that is alive could be lost if only these links went on.
-    fn would_lose(&self, now: Timestamp, name: &NodeName, peer: &PeerView, kept: &BTreeSet<LinkId>) -> Option<String> {
-        let warntime = self.config.cluster.timing.warntime;
-        let mut heard: Vec<LinkId> = peer.links.keys().copied().collect();
-        // Of a peer that is late on all of them none is better than another. After a pause of this node one network may
-        // have been read before the other.
-        let catching_up = self.members.is_catching_up(now);
-        let is_fresh = |link: &LinkId| {
-            let known = &peer.links[link];
-            now.since(known.last_heard_at) < warntime || (catching_up && known.up)
-        };
-        if heard.iter().any(is_fresh) {
-            heard.retain(is_fresh);
-        }
-        let (stay, go): (Vec<LinkId>, Vec<LinkId>) = heard.into_iter().partition(|link| kept.contains(link));
-        let way = "add the new media beside the old ones on every node, reload them all, and remove the old ones when `hearth \
-                   status` shows the new ones up";
-        if stay.is_empty() {
-            return Some(format!(
-                "no medium stays over which {name} is heard: the two nodes would lose each other; {way}"
-            ));
-        }
-        // Of a peer with the same files as ours until now the number of links says something: one that it does not hear
-        // us on must not be the one that is left.
-        let claimed = peer.last_heartbeat.as_ref().filter(|claimed| claimed.digest.0 == self.digest.0)?;
-        let report = claimed.peers.iter().find(|report| report.node == self.local)?;
-        let hears = report.links.count_ones() as usize;
-        (!go.is_empty() && hears <= go.len()).then(|| {
-            format!(
-                "{name} hears this node over only {hears} of its media, and {} over which {name} is heard would go: the two \
-                 nodes could lose each other; reload {name} with the same files first, or repair the links that are down",
-                go.len()
-            )
-        })
+/// Why a peer that is alive could be lost if only these links went on.
+fn would_lose(
+    cluster: &Cluster,
+    now: Timestamp,
+    name: &NodeName,
+    peer: &PeerView,
+    kept: &BTreeSet<LinkId>,
+) -> Option<String> {
+    let warntime = cluster.config.cluster.timing.warntime;
+    let mut heard: Vec<LinkId> = peer.links.keys().copied().collect();
+    // Of a peer that is late on all of them none is better than another. After a pause of this node one network may
+    // have been read before the other.
+    let catching_up = cluster.members.is_catching_up(now);
+    let is_fresh = |link: &LinkId| {
+        let known = &peer.links[link];
+        now.since(known.last_heard_at) < warntime || (catching_up && known.up)
+    };
+    if heard.iter().any(is_fresh) {
+        heard.retain(is_fresh);
     }
-
-    /// Why a healthy peer would count as dead between two heartbeats, here or there, until it has the new files, too.
-    fn objection_to_times(&self, config: &Config) -> Option<String> {
-        let (old, new) = (&self.config.cluster.timing, &config.cluster.timing);
-        if (old.deadtime, old.keepalive) == (new.deadtime, new.keepalive) {
-            return None;
-        }
-        self.members.peers().filter(|(_, peer)| peer.is_alive()).find_map(|(name, peer)| {
-            let deadtime = Duration::from_millis(u64::from(peer.last_heartbeat.as_ref()?.deadtime_ms));
-            // With the files of before it sends as this node did; with any, eight times in its deadtime.
-            let interval = if deadtime == old.deadtime { old.keepalive } else { deadtime / 8 };
-            let (least, most) = (interval * 5 / 2, deadtime * 2 / 5);
-            let (what, first) = if new.deadtime < least {
-                (format!("deadtime is too short while {name} sends every {interval:?}"), format!("deadtime {least:?}"))
-            } else if new.keepalive > most {
-                (format!("keepalive is too long while {name} has deadtime {deadtime:?}"), format!("keepalive {most:?}"))
-            } else {
-                return None;
-            };
-            Some(format!(
-                "{what}: a healthy node would count as dead; first `{first}` and `hearth reload` on every node"
-            ))
-        })
+    let (stay, go): (Vec<LinkId>, Vec<LinkId>) = heard.into_iter().partition(|link| kept.contains(link));
+    let way = "add the new media beside the old ones on every node, reload them all, and remove the old ones when `hearth \
+               status` shows the new ones up";
+    if stay.is_empty() {
+        return Some(format!("no medium stays over which {name} is heard: the two nodes would lose each other; {way}"));
     }
-
-    /// Links keep what is known of them under their new numbers: nobody is late or lost because a line moved.
-    pub(crate) fn change_media(&mut self, fx: &mut Effects, now: Timestamp, before: &[Medium], gone: &[IpAddr]) {
-        let after = &self.config.cluster.media;
-        let link = |position: usize| LinkId(position as u8);
-        let moved = kept_paths(before, after, gone).into_iter().map(|(from, to)| (link(from), link(to))).collect();
-        self.members.renumber(&moved);
-        let troubles = std::mem::take(&mut self.media_trouble);
-        for (position, medium) in after.iter().enumerate() {
-            let known = before.iter().position(|other| other == medium);
-            let trouble = known.and_then(|known| troubles.get(&(known as u8)));
-            self.media_trouble.extend(trouble.map(|trouble| (position as u8, trouble.clone())));
-        }
-        let new = after.iter().filter(|medium| !before.contains(medium)).map(|medium| format!("{medium} is new"));
-        let left = before.iter().filter(|medium| !after.contains(medium)).map(|medium| format!("{medium} is gone"));
-        let changed: Vec<String> = new.chain(left).collect();
-        if !changed.is_empty() {
-            let text = format!("Heartbeat media changed: {}.", changed.join(", "));
-            fx.events.note(now, Severity::Info, "media-changed", self.local.clone(), text);
-        }
-    }
+    // Of a peer with the same files as ours until now the number of links says something: one that it does not hear
+    // us on must not be the one that is left.
+    let claimed = peer.last_heartbeat.as_ref().filter(|claimed| claimed.digest.0 == cluster.digest.0)?;
+    let report = claimed.peers.iter().find(|report| report.node == cluster.local)?;
+    let hears = report.links.count_ones() as usize;
+    (!go.is_empty() && hears <= go.len()).then(|| {
+        format!(
+            "{name} hears this node over only {hears} of its media, and {} over which {name} is heard would go: the two \
+             nodes could lose each other; reload {name} with the same files first, or repair the links that are down",
+            go.len()
+        )
+    })
 }
 
-impl Lease {
-    /// Why files that are good in themselves would harm what runs if they were taken over now, one line each with the
-    /// way out.
-    pub(crate) fn objections(&self, cluster: &Cluster, now: Timestamp, config: &Config) -> Vec<String> {
-        let mut objections = self.objections_to_list(cluster, &config.cluster.nodes);
-        objections.extend(cluster.objection_to_times(config));
-        let (old, new) = (&cluster.config.cluster.media, &config.cluster.media);
-        if old == new {
-            return objections;
-        }
-        let gone = cluster.gone_addresses(&config.cluster.nodes);
-        let kept: BTreeSet<LinkId> =
-            kept_paths(old, new, &gone).into_keys().map(|position| LinkId(position as u8)).collect();
-        if cluster.connectivity.links_have_carrier() && !cluster.connectivity.would_have_carrier(&config.cluster) {
-            objections.push(
-                "no interface of the new media has a carrier: this node would be cut off and stop its groups; plug them in \
-                 first"
-                    .to_owned(),
-            );
-        }
-        let stays = |name: &NodeName| config.cluster.nodes.contains(name);
-        let alive = cluster.members.peers().filter(|(name, peer)| peer.is_alive() && stays(name));
-        objections.extend(alive.filter_map(|(name, peer)| cluster.would_lose(now, name, peer, &kept)));
-        objections
+/// Why a healthy peer would count as dead between two heartbeats, here or there, until it has the new files, too.
+fn objection_to_times(cluster: &Cluster, config: &Config) -> Option<String> {
+    let (old, new) = (&cluster.config.cluster.timing, &config.cluster.timing);
+    if (old.deadtime, old.keepalive) == (new.deadtime, new.keepalive) {
+        return None;
     }
-
-    /// Why this node may not go over to another list now, one line each with the way out; empty: it may. Who is taken out has
-    /// given up everything, or is proven to run nothing; and all others take part together, or two sides of a split could
-    /// go by two lists.
-    pub(crate) fn objections_to_list(&self, cluster: &Cluster, nodes: &[NodeName]) -> Vec<String> {
-        let old = &cluster.config.cluster.nodes;
-        if old == nodes {
-            return Vec::new();
-        }
-        let gone = old.iter().filter(|name| !nodes.contains(name));
-        // Returning to the agreed list only removes names that have never been members, so it needs no quorum.
-        if let Some(record) = cluster.record().filter(|record| record.node_order == nodes) {
-            return gone.filter_map(|name| cluster.objection_to_loss(record, name)).collect();
-        }
-        let Some(record) = cluster.ledger.record().filter(|_| self.confirmed && cluster.has_quorum()) else {
-            let why = "the list of nodes cannot change while this node has no quorum";
-            return vec![format!("{why}: wait until `hearth status` shows every node online, or restart hearthd")];
+    cluster.members.peers().filter(|(_, peer)| peer.is_alive()).find_map(|(name, peer)| {
+        let deadtime = Duration::from_millis(u64::from(peer.last_heartbeat.as_ref()?.deadtime_ms));
+        // With the files of before it sends as this node did; with any, eight times in its deadtime.
+        let interval = if deadtime == old.deadtime { old.keepalive } else { deadtime / 8 };
+        let (least, most) = (interval * 5 / 2, deadtime * 2 / 5);
+        let (what, first) = if new.deadtime < least {
+            (format!("deadtime is too short while {name} sends every {interval:?}"), format!("deadtime {least:?}"))
+        } else if new.keepalive > most {
+            (format!("keepalive is too long while {name} has deadtime {deadtime:?}"), format!("keepalive {most:?}"))
+        } else {
+            return None;
         };
-        let mut objections: Vec<String> = gone.filter_map(|name| cluster.objection_to_loss(record, name)).collect();
-        // Who is agreed on already and not named here cannot be heard before it is.
-        let stays = |name: &&NodeName| nodes.contains(name) && old.contains(name) && **name != cluster.local;
-        objections.extend(record.node_order.iter().filter(stays).filter(|name| !cluster.is_with_us(record, name)).map(|name| {
-            format!(
-                "{name} is offline, and the list of nodes changes only while all nodes are online: start {name}, or remove it \
-                 first"
-            )
-        }));
-        objections
+        Some(format!("{what}: a healthy node would count as dead; first `{first}` and `hearth reload` on every node"))
+    })
+}
+
+/// Why files that are good in themselves would harm what runs if they were taken over now, one line each with the
+/// way out.
+pub(crate) fn objections(lease: &Lease, cluster: &Cluster, now: Timestamp, config: &Config) -> Vec<String> {
+    let mut objections = objections_to_list(lease, cluster, &config.cluster.nodes);
+    objections.extend(objection_to_times(cluster, config));
+    let (old, new) = (&cluster.config.cluster.media, &config.cluster.media);
+    if old == new {
+        return objections;
     }
+    let gone = cluster.gone_addresses(&config.cluster.nodes);
+    let kept: BTreeSet<LinkId> =
+        kept_paths(old, new, &gone).into_keys().map(|position| LinkId(position as u8)).collect();
+    if cluster.connectivity.links_have_carrier() && !cluster.connectivity.would_have_carrier(&config.cluster) {
+        objections.push(
+            "no interface of the new media has a carrier: this node would be cut off and stop its groups; plug them in \
+             first"
+                .to_owned(),
+        );
+    }
+    let stays = |name: &NodeName| config.cluster.nodes.contains(name);
+    let alive = cluster.members.peers().filter(|(name, peer)| peer.is_alive() && stays(name));
+    objections.extend(alive.filter_map(|(name, peer)| would_lose(cluster, now, name, peer, &kept)));
+    objections
+}
+
+/// Why this node may not go over to another list now, one line each with the way out; empty: it may. Who is taken out has
+/// given up everything, or is proven to run nothing; and all others take part together, or two sides of a split could
+/// go by two lists.
+pub(crate) fn objections_to_list(lease: &Lease, cluster: &Cluster, nodes: &[NodeName]) -> Vec<String> {
+    let old = &cluster.config.cluster.nodes;
+    if old == nodes {
+        return Vec::new();
+    }
+    let gone = old.iter().filter(|name| !nodes.contains(name));
+    // Returning to the agreed list only removes names that have never been members, so it needs no quorum.
+    if let Some(record) = cluster.record().filter(|record| record.node_order == nodes) {
+        return gone.filter_map(|name| cluster.objection_to_loss(record, name)).collect();
+    }
+    let Some(record) = cluster.ledger.record().filter(|_| lease.confirmed && cluster.has_quorum()) else {
+        let why = "the list of nodes cannot change while this node has no quorum";
+        return vec![format!("{why}: wait until `hearth status` shows every node online, or restart hearthd")];
+    };
+    let mut objections: Vec<String> = gone.filter_map(|name| cluster.objection_to_loss(record, name)).collect();
+    // Who is agreed on already and not named here cannot be heard before it is.
+    let stays = |name: &&NodeName| nodes.contains(name) && old.contains(name) && **name != cluster.local;
+    objections.extend(record.node_order.iter().filter(stays).filter(|name| !cluster.is_with_us(record, name)).map(|name| {
+        format!(
+            "{name} is offline, and the list of nodes changes only while all nodes are online: start {name}, or remove it \
+             first"
+        )
+    }));
+    objections
 }

@@ -4,6 +4,7 @@
 use crate::agreement::{Agreement, REPEAT};
 use crate::cluster::Cluster;
 use crate::effects::{Effects, refused};
+use crate::requests::is_applied;
 use crate::{Output, Severity};
 use hearth_cib::{Entry, REWRITE_BYTES, REWRITES_FROM, Record, RequestId, Written};
 use hearth_control::Reply;
@@ -49,13 +50,11 @@ impl Rewriting {
 /// Numbers of the driver's tasks from here on are about resources.crm, those below about ha.cf.
 const TASKS: u64 = 1 << 32;
 
-impl Cluster {
-    /// Whether the record gets new resources from the DC alone: it places by its own file, and reads that first.
-    pub(crate) fn leaves_resources_to_dc(&self) -> bool {
-        let written = self.ledger.record().and_then(|record| record.written.as_ref());
-        let by_it = |written: &Written| written.is_new() && written.digest == self.config.rules.digest();
-        written.is_some_and(by_it) && !self.ledger.is_dc()
-    }
+/// Whether the record gets new resources from the DC alone: it places by its own file, and reads that first.
+pub(crate) fn leaves_resources_to_dc(cluster: &Cluster) -> bool {
+    let written = cluster.ledger.record().and_then(|record| record.written.as_ref());
+    let by_it = |written: &Written| written.is_new() && written.digest == cluster.config.rules.digest();
+    written.is_some_and(by_it) && !cluster.ledger.is_dc()
 }
 
 impl Rewriting {
@@ -63,7 +62,7 @@ impl Rewriting {
     pub(crate) fn is_writing(&self, cluster: &Cluster) -> bool {
         let has_failed =
             |digest: u64| self.tried.as_ref().is_some_and(|(tried, _, why)| *tried == digest && why.is_some());
-        cluster.newer_text().is_some_and(|written| !has_failed(written.digest))
+        newer_text(cluster).is_some_and(|written| !has_failed(written.digest))
     }
 
     /// An order of somebody here begins, for another text in place of that of digest `before`.
@@ -125,7 +124,7 @@ impl Rewriting {
         if let Some(answer) = self.rewritten(cluster, now, &mut order) {
             return fx.reply(order.token, answer, false);
         }
-        if now.since(order.asked_at) >= REPEAT && !cluster.is_applied(&order.request) {
+        if now.since(order.asked_at) >= REPEAT && !is_applied(cluster, &order.request) {
             order.asked_at = now;
             agreement.submit(cluster, vec![order.entry.clone()]);
         }
@@ -133,7 +132,7 @@ impl Rewriting {
     }
 
     fn take_written(&mut self, cluster: &Cluster, fx: &mut Effects) {
-        let Some(written) = cluster.newer_text() else { return };
+        let Some(written) = newer_text(cluster) else { return };
         if self.tried.as_ref().is_some_and(|(digest, ..)| *digest == written.digest) {
             return;
         }
@@ -168,7 +167,7 @@ impl Rewriting {
         };
         let written = record.written.as_ref();
         let is_ours = |written: &Written| written.digest == order.digest || written.replaced.contains(&order.digest);
-        if !cluster.is_applied(&order.request) {
+        if !is_applied(cluster, &order.request) {
             // Refused for good: another one was faster.
             if written.is_some_and(|written| written.digest != order.before) {
                 return Some(Reply::Overtaken);
@@ -218,11 +217,9 @@ impl Rewriting {
     }
 }
 
-impl Cluster {
-    /// The text that is agreed, if this node's is an older one.
-    fn newer_text(&self) -> Option<&Written> {
-        let written = self.ledger.record()?.written.as_ref()?;
-        let own = self.config.rules.digest();
-        (own != written.digest && written.replaced.contains(&own)).then_some(written)
-    }
+/// The text that is agreed, if this node's is an older one.
+fn newer_text(cluster: &Cluster) -> Option<&Written> {
+    let written = cluster.ledger.record()?.written.as_ref()?;
+    let own = cluster.config.rules.digest();
+    (own != written.digest && written.replaced.contains(&own)).then_some(written)
 }

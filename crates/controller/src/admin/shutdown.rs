@@ -1,11 +1,12 @@
 //! Stopping in order (R-LEAVE-1): what runs here moves away, the voters shrink, then the daemon exits.
 
+use crate::admin::maintenance::kept_down;
 use crate::agreement::message::PeerMessage;
 use crate::agreement::{Agreement, REPEAT};
+use crate::cluster::quorum::Protocol;
 use crate::cluster::{Cluster, Shutdown};
 use crate::effects::Effects;
 use crate::lease::Lease;
-use crate::peers::quorum::Protocol;
 use crate::resources::Resources;
 use crate::{Output, Severity};
 use hearth_cib::{MemberState, Record};
@@ -21,61 +22,45 @@ const REPEAT_SOON: Duration = Duration::from_millis(20);
 /// deadtimes.
 const LET_IN_WITHIN: u32 = 4;
 
-impl Cluster {
-    /// Returns true if this node can still agree on changes with others.
-    fn can_agree_with_peers(&self) -> bool {
-        let agrees = match self.protocol() {
-            Protocol::Single => false,
-            Protocol::Pair(_) => {
-                self.ledger.record().is_some_and(|record| record.voters.len() > 1) && self.ledger.is_voting()
-            }
-            Protocol::Majority => self.has_quorum() && self.ledger.takes_part(),
-        };
-        agrees && self.disk_failed.is_none() && self.members.peers().any(|(_, peer)| peer.is_alive())
-    }
-
-    fn is_given_something(&self) -> bool {
-        let wants =
-            |record: &Record| record.model.resources().any(|(_, it)| record.wants(&it.id, &self.local).is_some());
-        self.ledger.record().is_some_and(wants)
-    }
-
-    /// Whether this node leaves without a word of the record: it takes no part, and has not been let in for so long. [The DC may
-    /// go by a list that does not name it, and would never say that it has left.]
-    fn stays_outside(&self, now: Timestamp, since: Timestamp) -> bool {
-        let takes_part = self.ledger.record().is_some_and(|record| record.is_admitted(&self.local));
-        self.is_many() && !takes_part && now.since(since) >= self.config.cluster.timing.deadtime * LET_IN_WITHIN
-    }
-}
-
-impl Agreement {
-    /// The other one of two that leaves, too, must know. [It would leave its groups to this node, and if it is the first
-    /// to be back nobody may start them.]
-    pub(crate) fn tell_partner(&mut self, cluster: &Cluster, now: Timestamp, shutdown: &mut Shutdown) {
-        let both = cluster.ledger.is_voting() && cluster.ledger.record().is_some_and(|record| record.voters.len() > 1);
-        let partner = cluster.peer().filter(|peer| both && cluster.members.is_alive(peer));
-        if let Some(peer) = partner.filter(|_| now.since(shutdown.said_at) >= REPEAT) {
-            shutdown.said_at = now;
-            self.send_to(cluster, &peer, &PeerMessage::WantsToLeave);
+/// Returns true if this node can still agree on changes with others.
+fn can_agree_with_peers(cluster: &Cluster) -> bool {
+    let agrees = match cluster.protocol() {
+        Protocol::Single => false,
+        Protocol::Pair(_) => {
+            cluster.ledger.record().is_some_and(|record| record.voters.len() > 1) && cluster.ledger.is_voting()
         }
+        Protocol::Majority => cluster.has_quorum() && cluster.ledger.takes_part(),
+    };
+    agrees && cluster.disk_failed.is_none() && cluster.members.peers().any(|(_, peer)| peer.is_alive())
+}
+
+fn is_given_something(cluster: &Cluster) -> bool {
+    let wants =
+        |record: &Record| record.model.resources().any(|(_, it)| record.wants(&it.id, &cluster.local).is_some());
+    cluster.ledger.record().is_some_and(wants)
+}
+
+/// Whether this node leaves without a word of the record: it takes no part, and has not been let in for so long. [The DC may
+/// go by a list that does not name it, and would never say that it has left.]
+fn stays_outside(cluster: &Cluster, now: Timestamp, since: Timestamp) -> bool {
+    let takes_part = cluster.ledger.record().is_some_and(|record| record.is_admitted(&cluster.local));
+    cluster.is_many() && !takes_part && now.since(since) >= cluster.config.cluster.timing.deadtime * LET_IN_WITHIN
+}
+
+/// The other one of two that leaves, too, must know. [It would leave its groups to this node, and if it is the first
+/// to be back nobody may start them.]
+pub(crate) fn tell_partner(agreement: &mut Agreement, cluster: &Cluster, now: Timestamp, shutdown: &mut Shutdown) {
+    let both = cluster.ledger.is_voting() && cluster.ledger.record().is_some_and(|record| record.voters.len() > 1);
+    let partner = cluster.peer().filter(|peer| both && cluster.members.is_alive(peer));
+    if let Some(peer) = partner.filter(|_| now.since(shutdown.said_at) >= REPEAT) {
+        shutdown.said_at = now;
+        agreement.send_to(cluster, &peer, &PeerMessage::WantsToLeave);
     }
 }
 
-impl Lease {
-    /// What the run before has left of that: if the other one has gone on since, there were never two owners.
-    pub(crate) fn recall_stop(&mut self, cluster: &mut Cluster, written_ago: Option<Duration>) {
-        if cluster.ledger.has_stopped_cleanly() {
-            self.idle_before = written_ago.filter(|_| self.inherited.is_empty());
-            cluster.ledger.set_stopped_cleanly(false);
-        }
-    }
-}
-
-impl Cluster {
-    pub(crate) fn shutdown_deadline(&self) -> Option<Timestamp> {
-        let shutdown = self.shutdown.as_ref().filter(|shutdown| !shutdown.halted)?;
-        Some(shutdown.leave_at.unwrap_or(shutdown.said_at + REPEAT)).filter(|at| *at > self.last_wake_at)
-    }
+pub(crate) fn shutdown_deadline(cluster: &Cluster) -> Option<Timestamp> {
+    let shutdown = cluster.shutdown.as_ref().filter(|shutdown| !shutdown.halted)?;
+    Some(shutdown.leave_at.unwrap_or(shutdown.said_at + REPEAT)).filter(|at| *at > cluster.last_wake_at)
 }
 
 /// How an orderly stop stands.
@@ -88,71 +73,70 @@ pub(crate) struct Leaving {
     is_missed: bool,
 }
 
-impl Agreement {
-    /// Says to whom it concerns that this node wants to leave, as long as somebody can take over what runs here.
-    pub(crate) fn ask_to_leave(&mut self, cluster: &Cluster, now: Timestamp, shutdown: &mut Shutdown) -> Leaving {
-        let can_agree = cluster.can_agree_with_peers() && !cluster.stays_outside(now, shutdown.since);
-        let stays = |(name, peer): (&NodeName, &PeerView)| peer.is_alive() && !cluster.leaving.contains(name);
-        let has_successor = can_agree && cluster.members.peers().any(stays);
-        let is_given_something = cluster.is_given_something();
-        // Orders across nodes also hold when all nodes are stopping.
-        let follows_plan = has_successor || (can_agree && is_given_something && !cluster.rules().is_empty());
-        let repeat = if is_given_something { REPEAT_SOON } else { REPEAT };
-        // While all nodes are stopping, a new DC must still learn of this one, or it renews the assignments without end.
-        let dc_must_know = is_given_something && cluster.is_many() && cluster.has_quorum() && !cluster.ledger.is_dc();
-        if (follows_plan || dc_must_know) && now.since(shutdown.said_at) >= repeat {
-            shutdown.said_at = now;
-            if let Some(peer) = cluster.peer().filter(|_| cluster.ledger.is_dc()) {
-                // It decides alone as soon as this node does not vote any more, and must know by then.
-                self.send_to(cluster, &peer, &PeerMessage::WantsToLeave);
-            } else {
-                self.send_to_dc(cluster, PeerMessage::WantsToLeave);
-            }
+/// Says to whom it concerns that this node wants to leave, as long as somebody can take over what runs here.
+pub(crate) fn ask_to_leave(
+    agreement: &mut Agreement,
+    cluster: &Cluster,
+    now: Timestamp,
+    shutdown: &mut Shutdown,
+) -> Leaving {
+    let can_agree = can_agree_with_peers(cluster) && !stays_outside(cluster, now, shutdown.since);
+    let stays = |(name, peer): (&NodeName, &PeerView)| peer.is_alive() && !cluster.leaving.contains(name);
+    let has_successor = can_agree && cluster.members.peers().any(stays);
+    let is_given_something = is_given_something(cluster);
+    // Orders across nodes also hold when all nodes are stopping.
+    let follows_plan = has_successor || (can_agree && is_given_something && !cluster.rules().is_empty());
+    let repeat = if is_given_something { REPEAT_SOON } else { REPEAT };
+    // While all nodes are stopping, a new DC must still learn of this one, or it renews the assignments without end.
+    let dc_must_know = is_given_something && cluster.is_many() && cluster.has_quorum() && !cluster.ledger.is_dc();
+    if (follows_plan || dc_must_know) && now.since(shutdown.said_at) >= repeat {
+        shutdown.said_at = now;
+        if let Some(peer) = cluster.peer().filter(|_| cluster.ledger.is_dc()) {
+            // It decides alone as soon as this node does not vote any more, and must know by then.
+            agreement.send_to(cluster, &peer, &PeerMessage::WantsToLeave);
+        } else {
+            agreement.send_to_dc(cluster, PeerMessage::WantsToLeave);
         }
-        // Of more than two the leaver stays an absent voter: the record says that it has left.
-        let left = |record: &Record| record.nodes.get(&cluster.local).is_some_and(|it| it.member == MemberState::Left);
-        let is_missed = match cluster.is_many() {
-            true => !cluster.ledger.record().is_some_and(left),
-            false => {
-                cluster.ledger.is_voting() && cluster.ledger.record().is_some_and(|record| record.voters.len() > 1)
-            }
-        };
-        Leaving { has_successor, follows_plan, is_missed }
     }
+    // Of more than two the leaver stays an absent voter: the record says that it has left.
+    let left = |record: &Record| record.nodes.get(&cluster.local).is_some_and(|it| it.member == MemberState::Left);
+    let is_missed = match cluster.is_many() {
+        true => !cluster.ledger.record().is_some_and(left),
+        false => cluster.ledger.is_voting() && cluster.ledger.record().is_some_and(|record| record.voters.len() > 1),
+    };
+    Leaving { has_successor, follows_plan, is_missed }
 }
 
-impl Lease {
-    /// Ends the stop when nothing is left here, and the daemon when the others have heard of it.
-    pub(crate) fn end_shutdown(
-        &mut self,
-        cluster: &mut Cluster,
-        resources: &Resources,
-        fx: &mut Effects,
-        now: Timestamp,
-        leaving: &Leaving,
-        shutdown: &mut Shutdown,
-    ) {
-        let empty = !resources.executor.holds_anything();
-        if empty && !shutdown.finished && !(leaving.is_missed && leaving.has_successor) {
-            shutdown.finished = true;
-            fx.beat_now = true;
-            if cluster.ledger.is_sole() && cluster.peer().is_some() {
-                cluster.ledger.set_stopped_cleanly(true);
-            }
-            // The peer hears it twice before this daemon is gone.
-            shutdown.leave_at = Some(now + cluster.config.cluster.timing.keepalive * 2);
+/// Ends the stop when nothing is left here, and the daemon when the others have heard of it.
+pub(crate) fn end_shutdown(
+    lease: &mut Lease,
+    cluster: &mut Cluster,
+    resources: &Resources,
+    fx: &mut Effects,
+    now: Timestamp,
+    leaving: &Leaving,
+    shutdown: &mut Shutdown,
+) {
+    let empty = !resources.executor.holds_anything();
+    if empty && !shutdown.finished && !(leaving.is_missed && leaving.has_successor) {
+        shutdown.finished = true;
+        fx.beat_now = true;
+        if cluster.ledger.is_sole() && cluster.peer().is_some() {
+            cluster.ledger.set_stopped_cleanly(true);
         }
-        if !shutdown.finished || shutdown.leave_at.is_none_or(|at| now < at) {
-            return;
-        }
-        shutdown.halted = true;
-        let text = format!("{} has shut down cleanly ({}).", cluster.local, shutdown.by);
-        fx.events.record_cause(now, Severity::Info, "stopped", cluster.local.clone(), text.clone());
-        let took_ms = now.since(shutdown.since).as_millis() as u64;
-        for token in &shutdown.tokens {
-            fx.reply(*token, Reply::Done { text: text.clone(), took_ms, notes: cluster.kept_down() }, false);
-        }
-        self.close_watchdog(resources, fx);
-        fx.out.push(Output::Halt { reason: text });
+        // The peer hears it twice before this daemon is gone.
+        shutdown.leave_at = Some(now + cluster.config.cluster.timing.keepalive * 2);
     }
+    if !shutdown.finished || shutdown.leave_at.is_none_or(|at| now < at) {
+        return;
+    }
+    shutdown.halted = true;
+    let text = format!("{} has shut down cleanly ({}).", cluster.local, shutdown.by);
+    fx.events.record_cause(now, Severity::Info, "stopped", cluster.local.clone(), text.clone());
+    let took_ms = now.since(shutdown.since).as_millis() as u64;
+    for token in &shutdown.tokens {
+        fx.reply(*token, Reply::Done { text: text.clone(), took_ms, notes: kept_down(cluster) }, false);
+    }
+    lease.close_watchdog(resources, fx);
+    fx.out.push(Output::Halt { reason: text });
 }

@@ -2,10 +2,11 @@
 
 use crate::agreement::Agreement;
 use crate::agreement::message::PeerMessage;
+use crate::alerts::facts::note_silent;
 use crate::cluster::Cluster;
+use crate::cluster::paths::SegmentKind;
 use crate::effects::Effects;
 use crate::effects::event::DISK_FAILED;
-use crate::peers::paths::SegmentKind;
 use crate::{Output, Severity};
 use hearth_cib::Entry;
 use hearth_config::Medium;
@@ -104,7 +105,7 @@ impl Agreement {
                 }
                 self.close_channel(&node);
                 cluster.leaving.remove(&node);
-                fx.alerts.note_silent(cluster, now, &node);
+                note_silent(&mut fx.alerts, cluster, now, &node);
                 // The other voters wait for our word (R-LEASE-2).
                 fx.beat_now |= cluster.is_many();
             }
@@ -219,24 +220,22 @@ impl Agreement {
     }
 }
 
-impl Cluster {
-    /// Whether a message is left unread, or unsaid, because the state of one of the two is or may be older than its word.
-    /// Who asks to be let in, and how rivals compare, rests on no vote.
-    pub(crate) fn is_unheard(&self, peer: &NodeName, message: &PeerMessage) -> bool {
-        let PeerMessage::Ledger(inner) = message else { return self.rolled_back_from(peer).is_some() };
-        if matches!(**inner, LedgerMessage::Join(_) | LedgerMessage::Rival { .. } | LedgerMessage::Resigned { .. }) {
-            return false;
-        }
-        self.rollback.listening || self.rolled_back_from(peer).is_some() || self.speaks_as_another(peer, inner)
+/// Whether a message is left unread, or unsaid, because the state of one of the two is or may be older than its word.
+/// Who asks to be let in, and how rivals compare, rests on no vote.
+pub(crate) fn is_unheard(cluster: &Cluster, peer: &NodeName, message: &PeerMessage) -> bool {
+    let PeerMessage::Ledger(inner) = message else { return cluster.rolled_back_from(peer).is_some() };
+    if matches!(**inner, LedgerMessage::Join(_) | LedgerMessage::Rival { .. } | LedgerMessage::Resigned { .. }) {
+        return false;
     }
+    cluster.rollback.listening || cluster.rolled_back_from(peer).is_some() || speaks_as_another(cluster, peer, inner)
+}
 
-    /// Whether something of an epoch would be taken for the word of the voter of that name, whose identity it has not.
-    fn speaks_as_another(&self, peer: &NodeName, message: &LedgerMessage) -> bool {
-        let claimed = self.members.peer(peer).and_then(|peer| peer.last_heartbeat.as_ref());
-        let voter = self.ledger.record().and_then(|record| record.voters.iter().find(|voter| voter.name == *peer));
-        let (Some(claimed), Some(voter)) = (claimed, voter) else { return false };
-        matches!(message, LedgerMessage::Paxos { .. }) && claimed.identity != voter.identity
-    }
+/// Whether something of an epoch would be taken for the word of the voter of that name, whose identity it has not.
+fn speaks_as_another(cluster: &Cluster, peer: &NodeName, message: &LedgerMessage) -> bool {
+    let claimed = cluster.members.peer(peer).and_then(|peer| peer.last_heartbeat.as_ref());
+    let voter = cluster.ledger.record().and_then(|record| record.voters.iter().find(|voter| voter.name == *peer));
+    let (Some(claimed), Some(voter)) = (claimed, voter) else { return false };
+    matches!(message, LedgerMessage::Paxos { .. }) && claimed.identity != voter.identity
 }
 
 impl Agreement {
@@ -258,7 +257,7 @@ impl Agreement {
 
     /// Says something to a peer over its channel; dropped where there is none, what matters is repeated by its owner.
     pub(crate) fn send_to(&mut self, cluster: &Cluster, to: &NodeName, message: &PeerMessage) {
-        if (cluster.is_refused(to) && !message.is_of_every_version()) || cluster.is_unheard(to, message) {
+        if (cluster.is_refused(to) && !message.is_of_every_version()) || is_unheard(cluster, to, message) {
             return;
         }
         let Some(channel) = self.channels.get_mut(to) else { return };

@@ -18,7 +18,7 @@ impl Agreement {
             && !cluster.cannot_write()
             && !cluster.is_listening()
             && !cluster.follows_others()
-            && (!cluster.ledger.has_dc() || stuck || gone || cluster.is_led_by_worse(now) || by_unstopped);
+            && (!cluster.ledger.has_dc() || stuck || gone || is_led_by_worse(cluster, now) || by_unstopped);
         let late = || self.channels.keys().any(|node| self.is_on_its_way(cluster, node));
         let Some(record) = cluster.ledger.record().filter(|_| wanted && !late()) else {
             self.without_dc_since = None;
@@ -43,7 +43,7 @@ impl Agreement {
         }
         let deposed = |name: &NodeName| by_unstopped && cluster.ledger.dc().as_ref() == Some(name);
         let turn =
-            |name: &NodeName| (cluster.ignores_a_member(now, name), is_witness(name) || deposed(name), name.clone());
+            |name: &NodeName| (ignores_a_member(cluster, now, name), is_witness(name) || deposed(name), name.clone());
         // Two voters that are leaving would each depose the other at once, again and again.
         let is_leaving = gone && cluster.shutdown.is_some();
         let first = !is_leaving && here.iter().all(|voter| turn(&cluster.local) <= turn(&voter.name));
@@ -51,7 +51,7 @@ impl Agreement {
             // The others have just said so too: nothing is waited for.
             (true, true) => Duration::ZERO,
             // A campaign that begins before the last one can have been answered ends that: over a slow line none would win.
-            (true, false) | (false, true) => (timing.keepalive * 2).max(cluster.answered_within(&here)),
+            (true, false) | (false, true) => (timing.keepalive * 2).max(answered_within(cluster, &here)),
             (false, false) => timing.deadtime,
         };
         let since = *self.without_dc_since.get_or_insert(now);
@@ -62,49 +62,47 @@ impl Agreement {
     }
 }
 
-impl Cluster {
-    /// A witness leads only while no node can.
-    pub(crate) fn is_led_by_witness(&self) -> bool {
-        let is_witness = |name: &NodeName| self.config.resources.is_witness(name);
-        !self.config.resources.witnesses.is_empty()
-            && !is_witness(&self.local)
-            && self.ledger.dc().is_some_and(|dc| is_witness(&dc))
-    }
+/// A witness leads only while no node can.
+pub(crate) fn is_led_by_witness(cluster: &Cluster) -> bool {
+    let is_witness = |name: &NodeName| cluster.config.resources.is_witness(name);
+    !cluster.config.resources.witnesses.is_empty()
+        && !is_witness(&cluster.local)
+        && cluster.ledger.dc().is_some_and(|dc| is_witness(&dc))
+}
 
-    /// Whether this voter should lead in place of who does.
-    fn is_led_by_worse(&self, now: Timestamp) -> bool {
-        let ignores = |name: &NodeName| self.ignores_a_member(now, name);
-        let by_deaf = || self.ledger.dc().is_some_and(|dc| ignores(&dc));
-        (self.is_led_by_witness() || by_deaf()) && !ignores(&self.local)
-    }
+/// Whether this voter should lead in place of who does.
+fn is_led_by_worse(cluster: &Cluster, now: Timestamp) -> bool {
+    let ignores = |name: &NodeName| ignores_a_member(cluster, now, name);
+    let by_deaf = || cluster.ledger.dc().is_some_and(|dc| ignores(&dc));
+    (is_led_by_witness(cluster) || by_deaf()) && !ignores(&cluster.local)
+}
 
-    /// Whether ha.cf of that node lacks a machine, other than this one, that is agreed and heard. It leads only while no other
-    /// can: it would not notice that the machine waits to be admitted (R-LEDGER-2).
-    fn ignores_a_member(&self, now: Timestamp, name: &NodeName) -> bool {
-        let Some(record) = self.ledger.record().filter(|_| self.is_many()) else { return false };
-        let lacks = |strangers: &[NodeName]| {
-            strangers.iter().any(|name| *name != self.local && record.node_order.contains(name))
-        };
-        if *name == self.local {
-            return self.unlisted.strangers(now, self.config.cluster.timing.deadtime).is_some_and(|it| lacks(&it));
-        }
-        let said = self.members.peer(name).and_then(|peer| peer.last_heartbeat.as_ref());
-        said.and_then(|said| said.strangers.as_deref()).is_some_and(lacks)
+/// Whether ha.cf of that node lacks a machine, other than this one, that is agreed and heard. It leads only while no other
+/// can: it would not notice that the machine waits to be admitted (R-LEDGER-2).
+fn ignores_a_member(cluster: &Cluster, now: Timestamp, name: &NodeName) -> bool {
+    let Some(record) = cluster.ledger.record().filter(|_| cluster.is_many()) else { return false };
+    let lacks = |strangers: &[NodeName]| {
+        strangers.iter().any(|name| *name != cluster.local && record.node_order.contains(name))
+    };
+    if *name == cluster.local {
+        return cluster.unlisted.strangers(now, cluster.config.cluster.timing.deadtime).is_some_and(|it| lacks(&it));
     }
+    let said = cluster.members.peer(name).and_then(|peer| peer.last_heartbeat.as_ref());
+    said.and_then(|said| said.strangers.as_deref()).is_some_and(lacks)
+}
 
-    /// How long a round of the ledger with these voters may take: four round trips to the farthest, each over its fastest
-    /// link, and over a line alone the time that the log takes besides.
-    pub(crate) fn answered_within(&self, voters: &[&Voter]) -> Duration {
-        let answer = |voter: &&Voter| {
-            let links = self.members.peer(&voter.name)?.links.values();
-            let rtt = links.filter(|link| link.up && link.rtt_us > 0).map(|link| link.rtt_us).min().unwrap_or(0);
-            Some((Duration::from_micros(rtt) * 4).max(self.repeat_after(&voter.name, Duration::ZERO)))
-        };
-        voters.iter().filter_map(answer).max().unwrap_or_default()
-    }
+/// How long a round of the ledger with these voters may take: four round trips to the farthest, each over its fastest
+/// link, and over a line alone the time that the log takes besides.
+pub(crate) fn answered_within(cluster: &Cluster, voters: &[&Voter]) -> Duration {
+    let answer = |voter: &&Voter| {
+        let links = cluster.members.peer(&voter.name)?.links.values();
+        let rtt = links.filter(|link| link.up && link.rtt_us > 0).map(|link| link.rtt_us).min().unwrap_or(0);
+        Some((Duration::from_micros(rtt) * 4).max(cluster.repeat_after(&voter.name, Duration::ZERO)))
+    };
+    voters.iter().filter_map(answer).max().unwrap_or_default()
+}
 
-    /// The ledger's clock: fine enough that a lost message costs little, coarse enough to be silent when idle.
-    pub(crate) fn ledger_period(&self) -> Duration {
-        (self.config.cluster.timing.deadtime / 5).clamp(Duration::from_millis(50), Duration::from_secs(1))
-    }
+/// The ledger's clock: fine enough that a lost message costs little, coarse enough to be silent when idle.
+pub(crate) fn ledger_period(cluster: &Cluster) -> Duration {
+    (cluster.config.cluster.timing.deadtime / 5).clamp(Duration::from_millis(50), Duration::from_secs(1))
 }

@@ -1,8 +1,9 @@
 //! What nodes say to each other over the ordered channel.
 
+use crate::agreement::Agreement;
 use crate::cluster::Cluster;
-use crate::peers::foreign_addresses::ForeignAddresses;
-use hearth_cib::{Entry, Record};
+use crate::cluster::foreign_addresses::ForeignAddresses;
+use hearth_cib::Entry;
 use hearth_config::ListChange;
 use hearth_ledger::LedgerMessage;
 use hearth_types::{Incarnation, Index, NodeName};
@@ -123,37 +124,9 @@ impl PeerMessage {
     }
 }
 
-impl Cluster {
-    /// None, which is less than all else: there is no record.
-    pub(crate) fn known(&self) -> Option<Known> {
-        self.ledger.record().map(|record| Known(record.epoch.number, record.applied))
-    }
-
-    /// Proposes what a peer repeats until it is decided: what is under way already is not proposed again.
-    pub(crate) fn propose_once(&mut self, entry: Entry) {
-        let Some(record) = self.pending_record.as_ref().or(self.ledger.record()) else { return };
-        let mut next: Record = record.clone();
-        // What would be refused now, because it is applied or under way, needs no entry.
-        if next.apply(next.applied.next(), &entry).is_ok() {
-            self.propose(entry);
-        }
-    }
-
-    /// Proposes an entry as the DC; false if this node is none.
-    pub(crate) fn propose(&mut self, entry: Entry) -> bool {
-        if !self.ledger.is_dc() {
-            return false;
-        }
-        if self.pending_record.is_none() {
-            self.pending_record = self.ledger.record().cloned();
-        }
-        if let Some(ahead) = self.pending_record.as_mut() {
-            let index = ahead.applied.next();
-            // The copy only saves a round: what it refuses is refused again, and told, when it is decided.
-            let _ = ahead.apply(index, &entry);
-        }
-        self.ledger.propose(entry)
-    }
+/// None, which is less than all else: there is no record.
+pub(crate) fn applied_position(cluster: &Cluster) -> Option<Known> {
+    cluster.ledger.record().map(|record| Known(record.epoch.number, record.applied))
 }
 
 /// What a machine says of its files: a digest of what they would be, or are; else why not.
@@ -170,4 +143,28 @@ pub(crate) struct Asked {
     pub change: ListChange,
     /// To do it; else to say whether it could be done.
     pub commit: bool,
+}
+
+impl Agreement {
+    /// Stores this node's foreign addresses, and reports them to every peer.
+    pub(crate) fn publish_foreign_addresses(&mut self, cluster: &mut Cluster, addresses: ForeignAddresses) {
+        cluster.store_foreign_report(&cluster.local.clone(), addresses);
+        for peer in self.channels.keys().cloned().collect::<Vec<_>>() {
+            self.send_foreign_report(cluster, &peer);
+        }
+    }
+
+    /// Sends this node's foreign addresses to `peer`, unless it has never had any.
+    pub(crate) fn send_foreign_report(&mut self, cluster: &Cluster, peer: &NodeName) {
+        if let Some(addresses) = cluster.connectivity.foreign.of(&cluster.local) {
+            self.send_to(cluster, peer, &PeerMessage::ForeignAddresses(addresses.clone()));
+        }
+    }
+
+    /// Tells `peer` whether this node is adopting, unless it has never been.
+    pub(crate) fn send_adoption_report(&mut self, cluster: &Cluster, peer: &NodeName) {
+        if cluster.adoptions.local.is_some() {
+            self.send_to(cluster, peer, &PeerMessage::Adopting(cluster.adoptions.is_under_way()));
+        }
+    }
 }

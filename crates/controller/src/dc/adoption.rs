@@ -3,9 +3,9 @@
 //! This precedes planning: a plan that did not know all adopted groups would stop or misplace their dependents.
 
 use crate::cluster::Cluster;
+use crate::cluster::adoption::{PINNED_BY, Step, is_found};
 use crate::effects::Effects;
 use crate::fencing::Fencing;
-use crate::peers::adoption::{PINNED_BY, Step, is_found};
 use crate::requests::Requests;
 use hearth_cib::Entry;
 use hearth_types::{GroupId, NodeName};

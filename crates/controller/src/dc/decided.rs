@@ -1,6 +1,7 @@
 //! What people are told of what was decided.
 
 use crate::Severity;
+use crate::alerts::facts::alert_applied;
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::Effects;
@@ -29,173 +30,168 @@ impl Dc {
             fx.events.note(now, Severity::Debug, "entry-refused", "record", text);
             return;
         }
-        cluster.tell_entry(fx, now, entry);
+        tell_entry(cluster, fx, now, entry);
         self.count_flaps(cluster, fx, now, entry);
     }
 }
 
-impl Cluster {
-    fn tell_entry(&self, fx: &mut Effects, now: Timestamp, entry: &Entry) {
-        fx.alerts.alert_applied(self, now, entry);
-        let (severity, name, subject, text) = match entry {
-            Entry::Batch(entries) => match (called_off(entries), &entries[..]) {
-                (Some((node, how)), _) => off(node, how),
-                (None, [Entry::Lost { node, .. }, Entry::Unclean { reason, .. }]) => {
-                    (Severity::Error, "node-lost", node.to_string(), format!("{node} is lost: {reason}."))
-                }
-                _ => return entries.iter().for_each(|entry| self.tell_entry(fx, now, entry)),
-            },
-            Entry::Standing { node, unservable, pings } => {
-                return self.note_standing(fx, now, node, unservable, *pings);
+fn tell_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry) {
+    alert_applied(&mut fx.alerts, cluster, now, entry);
+    let (severity, name, subject, text) = match entry {
+        Entry::Batch(entries) => match (called_off(entries), &entries[..]) {
+            (Some((node, how)), _) => off(node, how),
+            (None, [Entry::Lost { node, .. }, Entry::Unclean { reason, .. }]) => {
+                (Severity::Error, "node-lost", node.to_string(), format!("{node} is lost: {reason}."))
             }
-            Entry::Noop | Entry::Graph { .. } | Entry::Epoch { .. } => return,
-            Entry::Attributes { .. } | Entry::Leased { .. } => return,
-            Entry::Configure { model, .. } => configured(model.groups.len()),
-            Entry::Admit { node, .. } => {
-                // The others vouch for an admission that they have heard of.
-                fx.beat_now |= *node == self.local && self.is_many();
-                (Severity::Info, "node-admitted", node.to_string(), format!("{node} has joined."))
-            }
-            Entry::Probed { node, .. } => {
-                let text = format!("{node} has checked what runs on it.");
-                (Severity::Info, "node-probed", node.to_string(), text)
-            }
-            Entry::Forced { node, permit, .. } => {
-                let permit = self.permit_meant(*permit);
-                let text = format!("{node} is lost; its groups can fail over (by {permit}).");
-                (Severity::Warning, "node-lost", node.to_string(), text)
-            }
-            Entry::Lost { node, .. } => (Severity::Error, "node-lost", node.to_string(), format!("{node} is lost.")),
-            Entry::Renew { node, .. } => {
-                (Severity::Info, "node-renewed", node.to_string(), format!("{node} stays a member: it was not lost."))
-            }
-            Entry::Watched { node, timeout_ms: Some(timeout), .. } => {
-                let text = format!("The watchdog of {node} resets it within {:?}.", reset_within(*timeout));
-                (Severity::Info, "node-watched", node.to_string(), text)
-            }
-            Entry::Watched { node, timeout_ms: None, .. } => {
-                (Severity::Warning, "node-unwatched", node.to_string(), format!("No watchdog resets {node} any more."))
-            }
-            Entry::Reset { node, .. } => {
-                let text = format!("The watchdog of {node} has reset it: its groups can fail over.");
-                (Severity::Warning, "watchdog-proven", node.to_string(), text)
-            }
-            Entry::Proven { node, addresses, .. } => {
-                let names: Vec<&str> = addresses.iter().map(ResourceId::as_str).collect();
-                let text = format!("The lease of {node} has expired: {} can move.", names.join(", "));
-                (Severity::Warning, "lease-proven", node.to_string(), text)
-            }
-            Entry::Resigned { node, .. } => {
-                let text = format!("{node} started without its saved state and runs nothing.");
-                (Severity::Warning, "resigned", node.to_string(), text)
-            }
-            Entry::Fenced { node, how, .. } => off(node, how),
-            Entry::Left { node } => {
-                (Severity::Info, "node-left", node.to_string(), format!("{node} has shut down cleanly."))
-            }
-            Entry::Unclean { node, reason, .. } => {
-                (Severity::Error, "node-unclean", node.to_string(), format!("{node} is unclean: {reason}."))
-            }
-            Entry::Confirmed { node } => {
-                let text = format!("{node} has stopped everything and is clean again.");
-                (Severity::Info, "node-clean", node.to_string(), text)
-            }
-            Entry::Assign { group, node, reason } => {
-                (Severity::Info, "group-assigned", group.to_string(), format!("{group} is to run on {node}: {reason}."))
-            }
-            Entry::Migrate { group, node, reason } => migrates(group, node, reason),
-            Entry::Unassign { group, reason } => {
-                (Severity::Info, "group-unassigned", group.to_string(), format!("{group} is to stop: {reason}."))
-            }
-            Entry::Limit { group, from, reason } => limited(group, from.as_ref(), reason),
-            Entry::Override { change, by, .. } => overridden(change, by),
-            Entry::Report(report) => return self.note_report(fx, now, report),
-            Entry::Move { by, groups, .. } => {
-                let names: Vec<String> = groups.iter().map(ToString::to_string).collect();
-                (Severity::Info, "move-requested", "record".to_owned(), format!("{by}: {}.", names.join(", ")))
-            }
-            Entry::Failback { by, .. } => (Severity::Info, "failback-requested", "record".to_owned(), format!("{by}.")),
-            Entry::Aged { resource, node, action, .. } => {
-                let text =
-                    format!("The failed {action} of {resource} on {node} no longer counts: {node} may run it again.");
-                (Severity::Info, "failure-aged", resource.to_string(), text)
-            }
-            Entry::Maintain { subject, begins, order, .. } => maintenance(subject, *begins, &order.by),
-            Entry::Rewrite { by, .. } => {
-                let text = format!("resources.crm was changed by {by}.");
-                (Severity::Info, "resources-changed", "record".to_owned(), text)
-            }
-            // The next one follows at once.
-            Entry::RaiseWire { version, .. } if self.all_speak(version.saturating_add(1)).is_some() => return,
-            Entry::RaiseWire { version, .. } => wire_raised(*version),
-            Entry::Clear { .. } => {
-                (Severity::Info, "failures-cleared", "record".to_owned(), "Failures were cleared.".to_owned())
-            }
-        };
-        fx.events.note(now, severity, name, subject, text);
-    }
-
-    /// Why groups may leave another node. This one has told of its own cables when it happened.
-    fn note_standing(
-        &self,
-        fx: &mut Effects,
-        now: Timestamp,
-        node: &NodeName,
-        unservable: &BTreeSet<ResourceId>,
-        (reached, all): (u16, u16),
-    ) {
-        let text = match (unservable.first(), unservable.len()) {
-            _ if *node == self.local => return,
-            (Some(first), 1) => format!("{node} cannot run {first} now."),
-            (Some(first), count) => format!("{node} cannot run {first} and {} more now.", count - 1),
-            (None, _) if reached < all => format!("{node} reaches {reached} of {all} ping nodes."),
-            (None, _) => return,
-        };
-        fx.events.note(now, Severity::Info, "node-hindered", node, text);
-    }
-
-    fn note_report(&self, fx: &mut Effects, now: Timestamp, report: &hearth_cib::Report) {
-        let (node, resource) = (&report.node, &report.resource);
-        if *node == self.local {
-            // The executor has told it already, when it happened.
-            return;
+            _ => return entries.iter().for_each(|entry| tell_entry(cluster, fx, now, entry)),
+        },
+        Entry::Standing { node, unservable, pings } => {
+            return note_standing(cluster, fx, now, node, unservable, *pings);
         }
-        let (severity, name, text) = match &report.what {
-            ReportKind::Started => (Severity::Info, "resource-started", format!("{resource} runs on {node}.")),
-            ReportKind::Stopped => (Severity::Info, "resource-stopped", format!("{resource} is stopped on {node}.")),
-            ReportKind::NotRunning | ReportKind::Unexpected { .. } => return,
-            ReportKind::Outlook(_) => return,
-            ReportKind::Stale => {
-                (Severity::Info, "resource-restarting", format!("{resource} is being restarted on {node}."))
-            }
-            ReportKind::Sent => (Severity::Info, "resource-sent", format!("{resource} has left {node}, and runs on.")),
-            ReportKind::MigrationFailed { message, .. } => {
-                let text = format!("{resource} could not move while it runs ({node}): {message}");
-                (Severity::Error, "migration-failed", text)
-            }
-            ReportKind::Running => {
-                (Severity::Info, "resource-found", format!("{resource} was found running on {node}."))
-            }
-            ReportKind::ProbeFailed { message, .. } => {
-                (Severity::Error, "probe-failed", format!("{resource} on {node} could not be probed: {message}"))
-            }
-            ReportKind::StartFailed { message, .. }
-            | ReportKind::ActionFailed { action: OpAction::Start, message, .. } => {
-                (Severity::Error, "start-failed", format!("{resource} did not start on {node}: {message}"))
-            }
-            ReportKind::StopFailed { message, .. } | ReportKind::ActionFailed { message, .. } => {
-                (Severity::Error, "stop-failed", format!("{resource} did not stop on {node}: {message}"))
-            }
-            ReportKind::StopForced { message } => {
-                let text = format!("{resource} on {node} had to be stopped by force: {message}");
-                (Severity::Warning, "stop-forced", text)
-            }
-            ReportKind::MonitorFailed { message, .. } => {
-                (Severity::Error, "monitor-failed", format!("{resource} failed on {node}: {message}"))
-            }
-        };
-        fx.events.note(now, severity, name, resource, text);
+        Entry::Noop | Entry::Graph { .. } | Entry::Epoch { .. } => return,
+        Entry::Attributes { .. } | Entry::Leased { .. } => return,
+        Entry::Configure { model, .. } => configured(model.groups.len()),
+        Entry::Admit { node, .. } => {
+            // The others vouch for an admission that they have heard of.
+            fx.beat_now |= *node == cluster.local && cluster.is_many();
+            (Severity::Info, "node-admitted", node.to_string(), format!("{node} has joined."))
+        }
+        Entry::Probed { node, .. } => {
+            let text = format!("{node} has checked what runs on it.");
+            (Severity::Info, "node-probed", node.to_string(), text)
+        }
+        Entry::Forced { node, permit, .. } => {
+            let permit = cluster.permit_meant(*permit);
+            let text = format!("{node} is lost; its groups can fail over (by {permit}).");
+            (Severity::Warning, "node-lost", node.to_string(), text)
+        }
+        Entry::Lost { node, .. } => (Severity::Error, "node-lost", node.to_string(), format!("{node} is lost.")),
+        Entry::Renew { node, .. } => {
+            (Severity::Info, "node-renewed", node.to_string(), format!("{node} stays a member: it was not lost."))
+        }
+        Entry::Watched { node, timeout_ms: Some(timeout), .. } => {
+            let text = format!("The watchdog of {node} resets it within {:?}.", reset_within(*timeout));
+            (Severity::Info, "node-watched", node.to_string(), text)
+        }
+        Entry::Watched { node, timeout_ms: None, .. } => {
+            (Severity::Warning, "node-unwatched", node.to_string(), format!("No watchdog resets {node} any more."))
+        }
+        Entry::Reset { node, .. } => {
+            let text = format!("The watchdog of {node} has reset it: its groups can fail over.");
+            (Severity::Warning, "watchdog-proven", node.to_string(), text)
+        }
+        Entry::Proven { node, addresses, .. } => {
+            let names: Vec<&str> = addresses.iter().map(ResourceId::as_str).collect();
+            let text = format!("The lease of {node} has expired: {} can move.", names.join(", "));
+            (Severity::Warning, "lease-proven", node.to_string(), text)
+        }
+        Entry::Resigned { node, .. } => {
+            let text = format!("{node} started without its saved state and runs nothing.");
+            (Severity::Warning, "resigned", node.to_string(), text)
+        }
+        Entry::Fenced { node, how, .. } => off(node, how),
+        Entry::Left { node } => {
+            (Severity::Info, "node-left", node.to_string(), format!("{node} has shut down cleanly."))
+        }
+        Entry::Unclean { node, reason, .. } => {
+            (Severity::Error, "node-unclean", node.to_string(), format!("{node} is unclean: {reason}."))
+        }
+        Entry::Confirmed { node } => {
+            let text = format!("{node} has stopped everything and is clean again.");
+            (Severity::Info, "node-clean", node.to_string(), text)
+        }
+        Entry::Assign { group, node, reason } => {
+            (Severity::Info, "group-assigned", group.to_string(), format!("{group} is to run on {node}: {reason}."))
+        }
+        Entry::Migrate { group, node, reason } => migrates(group, node, reason),
+        Entry::Unassign { group, reason } => {
+            (Severity::Info, "group-unassigned", group.to_string(), format!("{group} is to stop: {reason}."))
+        }
+        Entry::Limit { group, from, reason } => limited(group, from.as_ref(), reason),
+        Entry::Override { change, by, .. } => overridden(change, by),
+        Entry::Report(report) => return note_report(cluster, fx, now, report),
+        Entry::Move { by, groups, .. } => {
+            let names: Vec<String> = groups.iter().map(ToString::to_string).collect();
+            (Severity::Info, "move-requested", "record".to_owned(), format!("{by}: {}.", names.join(", ")))
+        }
+        Entry::Failback { by, .. } => (Severity::Info, "failback-requested", "record".to_owned(), format!("{by}.")),
+        Entry::Aged { resource, node, action, .. } => {
+            let text =
+                format!("The failed {action} of {resource} on {node} no longer counts: {node} may run it again.");
+            (Severity::Info, "failure-aged", resource.to_string(), text)
+        }
+        Entry::Maintain { subject, begins, order, .. } => maintenance(subject, *begins, &order.by),
+        Entry::Rewrite { by, .. } => {
+            let text = format!("resources.crm was changed by {by}.");
+            (Severity::Info, "resources-changed", "record".to_owned(), text)
+        }
+        // The next one follows at once.
+        Entry::RaiseWire { version, .. } if cluster.all_speak(version.saturating_add(1)).is_some() => return,
+        Entry::RaiseWire { version, .. } => wire_raised(*version),
+        Entry::Clear { .. } => {
+            (Severity::Info, "failures-cleared", "record".to_owned(), "Failures were cleared.".to_owned())
+        }
+    };
+    fx.events.note(now, severity, name, subject, text);
+}
+
+/// Why groups may leave another node. This one has told of its own cables when it happened.
+fn note_standing(
+    cluster: &Cluster,
+    fx: &mut Effects,
+    now: Timestamp,
+    node: &NodeName,
+    unservable: &BTreeSet<ResourceId>,
+    (reached, all): (u16, u16),
+) {
+    let text = match (unservable.first(), unservable.len()) {
+        _ if *node == cluster.local => return,
+        (Some(first), 1) => format!("{node} cannot run {first} now."),
+        (Some(first), count) => format!("{node} cannot run {first} and {} more now.", count - 1),
+        (None, _) if reached < all => format!("{node} reaches {reached} of {all} ping nodes."),
+        (None, _) => return,
+    };
+    fx.events.note(now, Severity::Info, "node-hindered", node, text);
+}
+
+fn note_report(cluster: &Cluster, fx: &mut Effects, now: Timestamp, report: &hearth_cib::Report) {
+    let (node, resource) = (&report.node, &report.resource);
+    if *node == cluster.local {
+        // The executor has told it already, when it happened.
+        return;
     }
+    let (severity, name, text) = match &report.what {
+        ReportKind::Started => (Severity::Info, "resource-started", format!("{resource} runs on {node}.")),
+        ReportKind::Stopped => (Severity::Info, "resource-stopped", format!("{resource} is stopped on {node}.")),
+        ReportKind::NotRunning | ReportKind::Unexpected { .. } => return,
+        ReportKind::Outlook(_) => return,
+        ReportKind::Stale => {
+            (Severity::Info, "resource-restarting", format!("{resource} is being restarted on {node}."))
+        }
+        ReportKind::Sent => (Severity::Info, "resource-sent", format!("{resource} has left {node}, and runs on.")),
+        ReportKind::MigrationFailed { message, .. } => {
+            let text = format!("{resource} could not move while it runs ({node}): {message}");
+            (Severity::Error, "migration-failed", text)
+        }
+        ReportKind::Running => (Severity::Info, "resource-found", format!("{resource} was found running on {node}.")),
+        ReportKind::ProbeFailed { message, .. } => {
+            (Severity::Error, "probe-failed", format!("{resource} on {node} could not be probed: {message}"))
+        }
+        ReportKind::StartFailed { message, .. } | ReportKind::ActionFailed { action: OpAction::Start, message, .. } => {
+            (Severity::Error, "start-failed", format!("{resource} did not start on {node}: {message}"))
+        }
+        ReportKind::StopFailed { message, .. } | ReportKind::ActionFailed { message, .. } => {
+            (Severity::Error, "stop-failed", format!("{resource} did not stop on {node}: {message}"))
+        }
+        ReportKind::StopForced { message } => {
+            let text = format!("{resource} on {node} had to be stopped by force: {message}");
+            (Severity::Warning, "stop-forced", text)
+        }
+        ReportKind::MonitorFailed { message, .. } => {
+            (Severity::Error, "monitor-failed", format!("{resource} failed on {node}: {message}"))
+        }
+    };
+    fx.events.note(now, severity, name, resource, text);
 }
 
 fn configured(groups: usize) -> (Severity, &'static str, String, String) {

@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::dc::Dc;
-use crate::dc::flap_damping::FlapDamping;
+use crate::dc::flap_damping::{FlapDamping, runs_elsewhere};
 use hearth_cib::{Assignment, Entry, FORGETS_FROM, Record};
 use hearth_types::{FailureScope, GroupSpec, Index, NodeName, OpAction, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -85,58 +85,56 @@ impl FailureAges {
     }
 }
 
-impl Cluster {
-    /// `failure_timeout`, once every node of the record can read what it leads to (R-WIRE-6).
-    pub(crate) fn failure_timeout(&self, resource: &ResourceId) -> Option<Duration> {
-        let speaks = self.ledger.record().is_some_and(|record| record.wire_version >= FORGETS_FROM);
-        let own = self.failing().of(resource).timeout;
-        let timeout =
-            own.map_or(self.config.cluster.timing.failure_timeout, |own| Some(own).filter(|own| !own.is_zero()));
-        timeout.filter(|_| speaks)
-    }
+/// `failure_timeout`, once every node of the record can read what it leads to (R-WIRE-6).
+pub(crate) fn failure_timeout(cluster: &Cluster, resource: &ResourceId) -> Option<Duration> {
+    let speaks = cluster.ledger.record().is_some_and(|record| record.wire_version >= FORGETS_FROM);
+    let own = cluster.failing().of(resource).timeout;
+    let timeout =
+        own.map_or(cluster.config.cluster.timing.failure_timeout, |own| Some(own).filter(|own| !own.is_zero()));
+    timeout.filter(|_| speaks)
+}
 
-    /// Between two tries of what no node has; none: one has it, and it is not tried again.
-    fn longest_pause(&self, resource: &ResourceId, node: &NodeName) -> Option<Duration> {
-        let record = self.ledger.record().filter(|record| record.wire_version >= FORGETS_FROM)?;
-        let (group, spec) = record.model.resource(resource)?;
-        // Nor is what people want to see first, while its node is away.
-        let waits = record.holding_failure(&self.failing(), resource, node).is_some();
-        let has_node =
-            |at: &Assignment| !self.has_failed_start(record, group, &at.node) && !record.is_excluded(resource);
-        // A fatal error stops every instance of a clone, so each retry would start and stop the healthy ones.
-        let is_fatal = |action| {
-            let failure = record.failures.get(&(resource.clone(), node.clone(), action));
-            failure.is_some_and(|it| spec.failure_scope(it.code) == FailureScope::Cluster)
-        };
-        let is_fatal =
-            self.graph().edges(spec).is_some() && [OpAction::Start, OpAction::Monitor].into_iter().any(is_fatal);
-        if waits || is_fatal || record.assignments.get(&group.id).is_some_and(has_node) {
-            return None;
-        }
-        let failure = record.failures.get(&(resource.clone(), node.clone(), OpAction::Start));
-        let was_missing = failure.is_some_and(|failure| failure.code == Some(NOT_INSTALLED));
-        Some(if was_missing { LATE_RARELY } else { RARELY })
+/// Between two tries of what no node has; none: one has it, and it is not tried again.
+fn longest_pause(cluster: &Cluster, resource: &ResourceId, node: &NodeName) -> Option<Duration> {
+    let record = cluster.ledger.record().filter(|record| record.wire_version >= FORGETS_FROM)?;
+    let (group, spec) = record.model.resource(resource)?;
+    // Nor is what people want to see first, while its node is away.
+    let waits = record.holding_failure(&cluster.failing(), resource, node).is_some();
+    let has_node =
+        |at: &Assignment| !has_failed_start(cluster, record, group, &at.node) && !record.is_excluded(resource);
+    // A fatal error stops every instance of a clone, so each retry would start and stop the healthy ones.
+    let is_fatal = |action| {
+        let failure = record.failures.get(&(resource.clone(), node.clone(), action));
+        failure.is_some_and(|it| spec.failure_scope(it.code) == FailureScope::Cluster)
+    };
+    let is_fatal =
+        cluster.graph().edges(spec).is_some() && [OpAction::Start, OpAction::Monitor].into_iter().any(is_fatal);
+    if waits || is_fatal || record.assignments.get(&group.id).is_some_and(has_node) {
+        return None;
     }
+    let failure = record.failures.get(&(resource.clone(), node.clone(), OpAction::Start));
+    let was_missing = failure.is_some_and(|failure| failure.code == Some(NOT_INSTALLED));
+    Some(if was_missing { LATE_RARELY } else { RARELY })
+}
 
-    /// Returns true if a retry on `node` would take the healthy first members of a failed group away from another node.
-    /// Virtual IPs alone do not count, because they serve nothing.
-    fn retry_would_interrupt(&self, resource: &ResourceId, node: &NodeName) -> bool {
-        let Some(record) = self.ledger.record().filter(|record| record.wire_version >= FORGETS_FROM) else {
-            return false;
-        };
-        let Some((group, _)) = record.model.resource(resource) else { return false };
-        let Some(at) = record.assignments.get(&group.id).map(|it| &it.node).filter(|at| *at != node) else {
-            return false;
-        };
-        let mut running = group.resources.iter().take_while(|member| record.is_started(&member.id, at));
-        (self.has_failed_start(record, group, at) || !record.is_started(resource, at))
-            && running.any(|member| member.address().is_none())
-    }
+/// Returns true if a retry on `node` would take the healthy first members of a failed group away from another node.
+/// Virtual IPs alone do not count, because they serve nothing.
+fn retry_would_interrupt(cluster: &Cluster, resource: &ResourceId, node: &NodeName) -> bool {
+    let Some(record) = cluster.ledger.record().filter(|record| record.wire_version >= FORGETS_FROM) else {
+        return false;
+    };
+    let Some((group, _)) = record.model.resource(resource) else { return false };
+    let Some(at) = record.assignments.get(&group.id).map(|it| &it.node).filter(|at| *at != node) else {
+        return false;
+    };
+    let mut running = group.resources.iter().take_while(|member| record.is_started(&member.id, at));
+    (has_failed_start(cluster, record, group, at) || !record.is_started(resource, at))
+        && running.any(|member| member.address().is_none())
+}
 
-    /// Returns true if a failed start bans a member of a group from a node.
-    fn has_failed_start(&self, record: &Record, group: &GroupSpec, node: &NodeName) -> bool {
-        group.resources.iter().any(|member| record.is_banned_by_start(&self.failing(), &member.id, node))
-    }
+/// Returns true if a failed start bans a member of a group from a node.
+fn has_failed_start(cluster: &Cluster, record: &Record, group: &GroupSpec, node: &NodeName) -> bool {
+    group.resources.iter().any(|member| record.is_banned_by_start(&cluster.failing(), &member.id, node))
 }
 
 impl FlapDamping {
@@ -149,15 +147,15 @@ impl FlapDamping {
         resource: &ResourceId,
         node: &NodeName,
     ) -> Option<Duration> {
-        if cluster.retry_would_interrupt(resource, node) {
-            return cluster.failure_timeout(resource).or(cluster.longest_pause(resource, node).map(|_| HOURLY));
+        if retry_would_interrupt(cluster, resource, node) {
+            return failure_timeout(cluster, resource).or(longest_pause(cluster, resource, node).map(|_| HOURLY));
         }
-        if let Some(rarely) = cluster.longest_pause(resource, node) {
+        if let Some(rarely) = longest_pause(cluster, resource, node) {
             let again = rarely.min(self.timeout(resource, node, AGAIN));
-            return Some(cluster.failure_timeout(resource).map_or(again, |timeout| timeout.min(again)));
+            return Some(failure_timeout(cluster, resource).map_or(again, |timeout| timeout.min(again)));
         }
-        let timeout = cluster.failure_timeout(resource)?;
-        let longer = cluster.runs_elsewhere(resource, node);
+        let timeout = failure_timeout(cluster, resource)?;
+        let longer = runs_elsewhere(cluster, resource, node);
         Some(if longer { self.timeout(resource, node, timeout) } else { timeout })
     }
 }

@@ -4,6 +4,7 @@
 //! nothing.  A quarantined machine takes part, votes and reports, and gets nothing while another one can run it.
 
 use crate::Severity;
+use crate::alerts::alert_decided;
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::Effects;
@@ -84,26 +85,24 @@ impl FlapDamping {
     }
 }
 
-impl Cluster {
-    fn cleared_by(&self, subject: &ClearSubject) -> BTreeSet<ResourceId> {
-        let model = self.ledger.record().map(|record| &record.model);
-        match subject {
-            ClearSubject::Resource(id) => BTreeSet::from([id.clone()]),
-            ClearSubject::Group(id) => {
-                let group = model.and_then(|model| model.group(id));
-                group.iter().flat_map(|group| group.resources.iter().map(|it| it.id.clone())).collect()
-            }
-            ClearSubject::All => BTreeSet::new(),
+fn cleared_by(cluster: &Cluster, subject: &ClearSubject) -> BTreeSet<ResourceId> {
+    let model = cluster.ledger.record().map(|record| &record.model);
+    match subject {
+        ClearSubject::Resource(id) => BTreeSet::from([id.clone()]),
+        ClearSubject::Group(id) => {
+            let group = model.and_then(|model| model.group(id));
+            group.iter().flat_map(|group| group.resources.iter().map(|it| it.id.clone())).collect()
         }
+        ClearSubject::All => BTreeSet::new(),
     }
+}
 
-    /// Whether another node has it and could start it: then it costs its clients a gap to try it there again.
-    pub(crate) fn runs_elsewhere(&self, resource: &ResourceId, node: &NodeName) -> bool {
-        let Some(record) = self.ledger.record() else { return false };
-        let Some((group, _)) = record.model.resource(resource) else { return false };
-        let Some(at) = record.assignments.get(&group.id).filter(|at| at.node != *node) else { return false };
-        group.resources.iter().all(|member| record.failure_count(&member.id, &at.node, OpAction::Start) == 0)
-    }
+/// Whether another node has it and could start it: then it costs its clients a gap to try it there again.
+pub(crate) fn runs_elsewhere(cluster: &Cluster, resource: &ResourceId, node: &NodeName) -> bool {
+    let Some(record) = cluster.ledger.record() else { return false };
+    let Some((group, _)) = record.model.resource(resource) else { return false };
+    let Some(at) = record.assignments.get(&group.id).filter(|at| at.node != *node) else { return false };
+    group.resources.iter().all(|member| record.failure_count(&member.id, &at.node, OpAction::Start) == 0)
 }
 
 impl FlapDamping {
@@ -122,7 +121,7 @@ impl FlapDamping {
         let stands = |again: &&Again| {
             let mut failures = record.failures.keys();
             let failed = failures.any(|(resource, node, _)| *resource == again.resource && *node == again.node);
-            failed && cluster.runs_elsewhere(&again.resource, &again.node)
+            failed && runs_elsewhere(cluster, &again.resource, &again.node)
         };
         let text = |Again { resource, node, times, .. }: &Again| {
             let times = if *times == 1 { "once".to_owned() } else { format!("{times} times") };
@@ -147,7 +146,7 @@ impl Dc {
             Entry::Move { to: Some(node), .. } => drop(self.flaps.losses.remove(node)),
             Entry::Clear { subject: ClearSubject::All, .. } => self.flaps = FlapDamping::default(),
             Entry::Clear { subject, .. } => {
-                let cleared = cluster.cleared_by(subject);
+                let cleared = cleared_by(cluster, subject);
                 self.flaps.forgotten.retain(|again| !cleared.contains(&again.resource));
             }
             _ => {
@@ -167,7 +166,7 @@ impl Dc {
                 until.since(now).as_secs() / 60
             );
             fx.events.note(now, Severity::Warning, "node-left-out", node, text.clone());
-            fx.alerts.alert_decided(cluster, now, AlertKind::NodeLeftOut, node, text);
+            alert_decided(&mut fx.alerts, cluster, now, AlertKind::NodeLeftOut, node, text);
         }
     }
 

@@ -5,20 +5,20 @@ pub(crate) mod decided;
 pub(crate) mod failure_expiry;
 pub(crate) mod flap_damping;
 pub(crate) mod last_resort;
-mod never_seen;
 pub(crate) mod node_loss;
 pub(crate) mod plans;
-mod voters;
 
 use crate::Severity;
 use crate::cluster::Cluster;
+use crate::cluster::address_names::spelt_out;
 use crate::dc::failure_expiry::FailureAges;
 use crate::dc::flap_damping::FlapDamping;
 use crate::dc::plans::Plans;
 use crate::effects::Effects;
 use crate::epoch::EpochState;
+use crate::epoch::voters::without_a_vote;
 use crate::fencing::Fencing;
-use crate::peers::address_names::spelt_out;
+use crate::fencing::failed_stop::waits_for_fence;
 use hearth_cib::{Entry, MemberState, NodeRecord, Record, Rejection};
 use hearth_scheduler::Alive;
 use hearth_types::{
@@ -46,102 +46,75 @@ pub(crate) struct Dc {
     pub plans: Plans,
 }
 
-impl Cluster {
-    /// The record as it will be when what this DC has proposed is decided.
-    pub(crate) fn record_with_pending(&self) -> Option<&Record> {
-        self.pending_record.as_ref().or(self.ledger.record())
-    }
+/// Whether a voter that is not admitted may be: among more than two it must be alive for a majority, and not on its
+/// way out.
+fn may_come_back(cluster: &Cluster, claimed: &Heartbeat) -> bool {
+    let leaves = claimed.status == NodeStatus::Leaving;
+    !cluster.is_many() || (cluster.is_alive_for_majority(&claimed.from) && !leaves)
+}
 
-    /// What is coming, and then this entry; none if that would be refused.
-    pub(crate) fn would_apply(&self, entry: &Entry) -> Option<Record> {
-        let mut next = self.record_with_pending()?.clone();
-        next.apply(next.applied.next(), entry).is_ok().then_some(next)
-    }
+fn without_disk(cluster: &Cluster) -> BTreeSet<NodeName> {
+    let names = cluster.config.cluster.nodes.iter();
+    names.filter(|name| cluster.says_it_cannot_write(name)).cloned().collect()
+}
 
-    /// Whether a voter that is not admitted may be: among more than two it must be alive for a majority, and not on its
-    /// way out.
-    fn may_come_back(&self, claimed: &Heartbeat) -> bool {
-        let leaves = claimed.status == NodeStatus::Leaving;
-        !self.is_many() || (self.is_alive_for_majority(&claimed.from) && !leaves)
+/// The files are taken over when the record has none yet, or when all nodes state the same newer ones (R-JOIN-4).
+pub(crate) fn propose_configuration(cluster: &mut Cluster, fx: &mut Effects, now: Timestamp) {
+    let Some(record) = cluster.record_with_pending() else { return };
+    let empty = record.node_order.is_empty();
+    let differs = record.digest != cluster.digest.1 || cluster.names_others(record);
+    if !empty && !differs {
+        return;
     }
-
-    /// Who is heard by a majority of voters is there, though the DC itself may not hear it.
-    pub(crate) fn is_there(&self, name: &NodeName) -> bool {
-        self.members.is_alive(name) || (self.is_many() && self.is_alive_for_majority(name))
+    // They founded by the same ha.cf: if one has changed since, this list may not be theirs.
+    let has_other_files = |voter| cluster.voter_heartbeat(voter).is_some_and(|it| it.digest.0 != cluster.digest.0);
+    if empty && record.voters.iter().any(has_other_files) {
+        return;
     }
-
-    /// All other machines, also those that only what is agreed names, and ha.cf here does not: others may hear them.
-    pub(crate) fn others(&self) -> impl Iterator<Item = &NodeName> {
-        let named = &self.config.cluster.nodes;
-        let record = self.ledger.record().filter(|record| record.node_order != *named);
-        let unlisted = record.into_iter().flat_map(|record| &record.node_order);
-        let unlisted = unlisted.filter(|name| !named.contains(name) && **name != self.local);
-        self.members.peers().map(|(name, _)| name).chain(unlisted)
-    }
-
-    fn without_disk(&self) -> BTreeSet<NodeName> {
-        let names = self.config.cluster.nodes.iter();
-        names.filter(|name| self.says_it_cannot_write(name)).cloned().collect()
-    }
-
-    /// The files are taken over when the record has none yet, or when all nodes state the same newer ones (R-JOIN-4).
-    pub(crate) fn propose_configuration(&mut self, fx: &mut Effects, now: Timestamp) {
-        let Some(record) = self.record_with_pending() else { return };
-        let empty = record.node_order.is_empty();
-        let differs = record.digest != self.digest.1 || self.names_others(record);
-        if !empty && !differs {
+    let others = cluster.members.peers().filter(|(_, peer)| peer.is_alive());
+    let claimed: Vec<(u64, u64)> =
+        others.filter_map(|(_, peer)| peer.last_heartbeat.as_ref()).map(|claimed| claimed.digest).collect();
+    let all_here = claimed.len() + 1 == cluster.config.cluster.nodes.len();
+    let agree = claimed.iter().all(|digest| *digest == cluster.digest);
+    if empty || (agree && all_here) {
+        let entry = cluster.whole_configuration();
+        // A machine that still votes, or may run something, is not forgotten because no file names it.
+        let mut next = record.clone();
+        if next.apply(next.applied.next(), &entry).is_err() {
             return;
         }
-        // They founded by the same ha.cf: if one has changed since, this list may not be theirs.
-        let has_other_files = |voter| self.voter_heartbeat(voter).is_some_and(|it| it.digest.0 != self.digest.0);
-        if empty && record.voters.iter().any(has_other_files) {
-            return;
+        if !empty {
+            let text = "haresources is the same on all nodes and differs from what runs: it is applied.";
+            fx.events.record_cause(now, Severity::Info, "files-taken", "record", text.to_owned());
         }
-        let others = self.members.peers().filter(|(_, peer)| peer.is_alive());
-        let claimed: Vec<(u64, u64)> =
-            others.filter_map(|(_, peer)| peer.last_heartbeat.as_ref()).map(|claimed| claimed.digest).collect();
-        let all_here = claimed.len() + 1 == self.config.cluster.nodes.len();
-        let agree = claimed.iter().all(|digest| *digest == self.digest);
-        if empty || (agree && all_here) {
-            let entry = self.whole_configuration();
-            // A machine that still votes, or may run something, is not forgotten because no file names it.
-            let mut next = record.clone();
-            if next.apply(next.applied.next(), &entry).is_err() {
-                return;
-            }
-            if !empty {
-                let text = "haresources is the same on all nodes and differs from what runs: it is applied.";
-                fx.events.record_cause(now, Severity::Info, "files-taken", "record", text.to_owned());
-            }
-            self.propose(entry);
-        }
+        cluster.propose(entry);
     }
+}
 
-    /// Proposes the first graph after the wire version has been raised, and a new one when the fence devices have changed.
-    pub(crate) fn propose_graph(&mut self) {
-        if let Some(entry) = self.record_with_pending().and_then(|record| self.missing_graph(record)) {
-            self.propose(entry);
-        }
+/// Proposes the first graph after the wire version has been raised, and a new one when the fence devices have changed.
+pub(crate) fn propose_graph(cluster: &mut Cluster) {
+    if let Some(entry) = cluster.record_with_pending().and_then(|record| cluster.missing_graph(record)) {
+        cluster.propose(entry);
     }
+}
 
-    /// A node that wants to stop leaves the voters when nothing may be active there (R-LEAVE-1).
-    pub(crate) fn let_leavers_go(&mut self) {
-        for name in self.leaving.clone() {
-            let Some(record) = self.record_with_pending() else { return };
-            let free = record.active_on(&name).next().is_none();
-            let votes = record.voters.iter().any(|voter| voter.name == name);
-            let others = record.voters.len() > 1;
-            let member = record.nodes.get(&name).map(|node| node.member);
-            if !free {
-                continue;
+/// A node that wants to stop leaves the voters when nothing may be active there (R-LEAVE-1).
+pub(crate) fn let_leavers_go(cluster: &mut Cluster) {
+    for name in cluster.leaving.clone() {
+        let Some(record) = cluster.record_with_pending() else { return };
+        let free = record.active_on(&name).next().is_none();
+        let votes = record.voters.iter().any(|voter| voter.name == name);
+        let others = record.voters.len() > 1;
+        let member = record.nodes.get(&name).map(|node| node.member);
+        if !free {
+            continue;
+        }
+        if votes && others && !cluster.is_many() {
+            if !cluster.ledger.has_undecided() {
+                cluster.ledger.remove_voters(&[name]);
             }
-            if votes && others && !self.is_many() {
-                if !self.ledger.has_undecided() {
-                    self.ledger.remove_voters(&[name]);
-                }
-            } else if (!votes || self.is_many()) && member == Some(MemberState::Admitted) {
-                self.propose(Entry::Left { node: name });
-            }
+        } else if (!votes || cluster.is_many()) && member == Some(MemberState::Admitted) {
+            cluster.propose(Entry::Left { node: name });
         }
     }
 }
@@ -169,7 +142,7 @@ pub(crate) fn propose_admissions(
         wanted.push((cluster.local.clone(), identity, cluster.incarnation, Vec::new()));
     }
     let voters = record.voters.iter().map(|voter| (&voter.name, voter.identity));
-    for (name, identity) in voters.chain(cluster.without_a_vote(record)) {
+    for (name, identity) in voters.chain(without_a_vote(cluster, record)) {
         let Some(peer) = cluster.members.peer(name).filter(|peer| peer.is_alive() && !peer.is_cloned()) else {
             continue;
         };
@@ -182,9 +155,9 @@ pub(crate) fn propose_admissions(
             is_new(name, identity, claimed.incarnation)
                 && record.nodes.get(name).is_none_or(|node| claimed.decided >= node.lost)
                 && !cluster.is_refused(name)
-                && !cluster.waits_for_fence(record, name)
+                && !waits_for_fence(cluster, record, name)
                 && cluster.rolled_back_from(name).is_none()
-                && cluster.may_come_back(claimed)
+                && may_come_back(cluster, claimed)
         };
         if let Some(claimed) = claimed.filter(back) {
             wanted.push((name.clone(), identity, claimed.incarnation, Vec::new()));
@@ -297,7 +270,7 @@ impl Dc {
     pub(crate) fn alive(&self, cluster: &Cluster) -> Alive {
         let mut alive: BTreeSet<NodeName> = cluster.others().filter(|name| cluster.is_there(name)).cloned().collect();
         alive.insert(cluster.local.clone());
-        let (leaving, without_disk) = (cluster.leaving.clone(), cluster.without_disk());
+        let (leaving, without_disk) = (cluster.leaving.clone(), without_disk(cluster));
         let (rules, graph, failing) = cluster.planning_inputs();
         let (quarantined, foreign) = (self.quarantined(cluster), cluster.foreign_addresses());
         Alive {

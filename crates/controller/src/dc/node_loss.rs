@@ -3,95 +3,26 @@
 
 use crate::Severity;
 use crate::cluster::Cluster;
+use crate::cluster::address_names::names;
 use crate::effects::Effects;
 use crate::epoch::EpochState;
+use crate::epoch::proofs::{is_proving, provable_on, unproven};
+use crate::epoch::voters::{gone_voters, has_spare};
 use crate::fencing::Fencing;
 use crate::fencing::failed_stop::lose_unstopped;
 use crate::lease::{EXPIRES_WITHIN, Lease, PETS_WITHIN};
-use crate::peers::address_names::names;
-use crate::peers::vouches::Revoked;
 use crate::requests::Requests;
-use hearth_cib::{Entry, LEASE_VOTERS, MemberState, NodeRecord, Record};
+use hearth_cib::{Entry, LEASE_VOTERS, MemberState, NodeRecord};
 use hearth_types::fence::reset::reset_within;
 use hearth_types::{Admission, NodeName, ResourceId, Timestamp, by_any_clock};
 use std::collections::BTreeSet;
-use std::time::Duration;
 
-impl Cluster {
-    fn is_revoked_somewhere(&self, node: &NodeName, admission: Admission) -> bool {
-        self.ledger.is_revoked(node, admission)
-            || self.count_voters(false, |heartbeat| {
-                let mut revoked = heartbeat.statement.iter().flat_map(|statement| &statement.revoked);
-                revoked.any(|it| it.node == *node && it.admission >= admission)
-            }) > 0
-    }
-
-    /// Lost nodes of which time could still clear something.
-    fn unproven(&self, record: Option<&Record>) -> Vec<(NodeName, Admission)> {
-        let Some(record) = record.filter(|record| record.has_leases()) else { return Vec::new() };
-        let waits = |(name, node): &(&NodeName, &NodeRecord)| {
-            node.member == MemberState::Lost
-                && node.leased
-                && left_by_loss(record, name).any(|id| node.watchdog_ms.is_some() || is_address(record, id))
-        };
-        record.nodes.iter().filter(waits).map(|(name, node)| (name.clone(), node.admission)).collect()
-    }
-
-    /// Whether a proof of addresses is under way: it is finished before the voters change (R-LEASE-12). That of a watchdog
-    /// takes longer than voters should be missed, and waits for the age of an epoch that begins meanwhile.
-    pub(crate) fn is_proving(&self) -> bool {
-        let record = self.ledger.record();
-        let of_addresses =
-            |(node, _): &(NodeName, Admission)| record.is_some_and(|record| provable_on(record, node).next().is_some());
-        self.unproven(record).iter().any(of_addresses)
-    }
-
-    /// Asks the wire for addresses that somebody who is late may have to give up (R-TAKE-6).
-    pub(crate) fn holder_is_late(&self, now: Timestamp) -> bool {
-        let Some(record) = self.ledger.record() else { return false };
-        let warntime = self.config.cluster.timing.warntime;
-        let late =
-            |name: &NodeName| !self.members.is_alive(name) || now.since(self.members.silent_since(name)) >= warntime;
-        let others = record.nodes.keys().filter(|name| **name != self.local);
-        // What was cleared without its old owner's word is asked for until somebody has it.
-        let owed = !record.check_wire.is_empty();
-        owed || others.into_iter().any(|name| addresses_on(record, name).next().is_some() && late(name))
-    }
-}
-
-impl EpochState {
-    /// For how long the proof has stood: a majority has stated the revocation, for the youngest of them 1.05 L has passed
-    /// since it last vouched, and the epoch is as old (R-LEASE-4, 12). None: there is no proof yet.
-    fn proven_for(&self, cluster: &Cluster, now: Timestamp, node: &NodeName, admission: Admission) -> Option<Duration> {
-        let record = cluster.ledger.record()?;
-        let known = record.nodes.get(node)?;
-        if known.member != MemberState::Lost || known.admission != admission {
-            // Applied first: what was only proposed proves nothing.
-            return None;
-        }
-        let mut ages = Vec::new();
-        let mut epoch_age = self.epoch_age(cluster, now);
-        for voter in &record.voters {
-            if voter.name == cluster.local {
-                let durable = |it: &&Revoked| it.admission >= admission && it.ticket <= cluster.durable_ticket;
-                let stated = cluster.revoked.get(node).filter(durable);
-                ages.extend(stated.map(|stated| now.since(cluster.last_vouched_at(node, stated))));
-                continue;
-            }
-            let Some(heartbeat) = cluster.voter_heartbeat(voter) else { continue };
-            let Some(statement) = &heartbeat.statement else { continue };
-            // What was stated has grown older since it arrived.
-            let heard_at = cluster.members.peer(&voter.name).map_or(now, |peer| peer.last_heard_at);
-            let since = now.since(heard_at);
-            epoch_age = epoch_age.max(Duration::from_millis(statement.epoch_age_ms.into()) + since);
-            let revoked = statement.revoked.iter().find(|it| it.node == *node && it.admission >= admission);
-            ages.extend(revoked.map(|it| Duration::from_micros(it.age_us.into()) + since));
-        }
-        ages.sort_unstable_by(|one, other| other.cmp(one));
-        let youngest = ages.get(record.majority() - 1)?;
-        let margin = by_any_clock(cluster.config.cluster.timing.lease());
-        youngest.min(&epoch_age).checked_sub(margin)
-    }
+fn is_revoked_somewhere(cluster: &Cluster, node: &NodeName, admission: Admission) -> bool {
+    cluster.ledger.is_revoked(node, admission)
+        || cluster.count_voters(false, |heartbeat| {
+            let mut revoked = heartbeat.statement.iter().flat_map(|statement| &statement.revoked);
+            revoked.any(|it| it.node == *node && it.admission >= admission)
+        }) > 0
 }
 
 /// Everything that the DC owes about nodes that are gone.
@@ -118,7 +49,7 @@ pub(crate) fn judge_losses(
             None
         } else if lease.is_dead_for_majority(cluster, now, node) {
             Some(Entry::Lost { node: node.clone(), admission })
-        } else if settled && cluster.is_revoked_somewhere(node, admission) {
+        } else if settled && is_revoked_somewhere(cluster, node, admission) {
             // A `lost` that was accepted and overwritten: who accepted it vouches for that admission no more.
             Some(match cluster.is_alive_for_majority(node) {
                 true => Entry::Renew { node: node.clone(), admission },
@@ -164,7 +95,7 @@ fn take_resignations(cluster: &mut Cluster, epoch: &EpochState) {
 /// Addresses of lost nodes whose lease has ended beyond doubt, and everything of those whose watchdog has reset them since
 /// (R-LEASE-4, R-TAKE-2).
 fn prove(cluster: &mut Cluster, epoch: &EpochState, fx: &mut Effects, now: Timestamp) {
-    for (node, admission) in cluster.unproven(cluster.record_with_pending()) {
+    for (node, admission) in unproven(cluster.record_with_pending()) {
         let Some(silent) = epoch.proven_for(cluster, now, &node, admission) else { continue };
         let Some(record) = cluster.record_with_pending() else { return };
         let gated =
@@ -193,11 +124,11 @@ fn prove(cluster: &mut Cluster, epoch: &EpochState, fx: &mut Effects, now: Times
 /// Odd lists only, or a voter would be given up for nothing.
 pub(crate) fn shrink_voters(cluster: &mut Cluster, lease: &Lease, now: Timestamp) {
     let Some(record) = cluster.ledger.record() else { return };
-    let (mut gone, voters) = (lease.gone_voters(cluster, now, record), record.voters.len());
+    let (mut gone, voters) = (gone_voters(lease, cluster, now, record), record.voters.len());
     if gone.is_empty()
         || cluster.ledger.has_undecided()
         || !cluster.ledger.accepted_end().is_empty()
-        || cluster.is_proving()
+        || is_proving(cluster)
     {
         return;
     }
@@ -211,27 +142,7 @@ pub(crate) fn shrink_voters(cluster: &mut Cluster, lease: &Lease, now: Timestamp
     if (voters - gone.len()).is_multiple_of(2) {
         gone.pop();
     }
-    if !gone.is_empty() && voters - gone.len() >= LEASE_VOTERS && !cluster.has_spare() {
+    if !gone.is_empty() && voters - gone.len() >= LEASE_VOTERS && !has_spare(cluster) {
         cluster.ledger.remove_voters(&gone);
     }
-}
-
-fn is_address(record: &Record, id: &ResourceId) -> bool {
-    record.spec(id).is_some_and(|spec| spec.address().is_some())
-}
-
-/// Native addresses that may be active on a node.
-fn addresses_on<'a>(record: &'a Record, node: &'a NodeName) -> impl Iterator<Item = &'a ResourceId> {
-    record.active_on(node).filter(|id| is_address(record, id))
-}
-
-/// What may be active on a lost node since before that: what it said to run after it was lost is no matter of that lease.
-fn left_by_loss<'a>(record: &'a Record, node: &'a NodeName) -> impl Iterator<Item = &'a ResourceId> {
-    let lost = record.nodes.get(node).map(|node| node.lost.0);
-    record.active_on(node).filter(move |id| record.flag(id, node).map(|flag| flag.0) <= lost)
-}
-
-/// The addresses among it, which the end of the lease clears.
-fn provable_on<'a>(record: &'a Record, node: &'a NodeName) -> impl Iterator<Item = &'a ResourceId> {
-    left_by_loss(record, node).filter(|id| is_address(record, id))
 }

@@ -1,10 +1,11 @@
 //! What the wire says of addresses that may have to be taken without their old owner's word (R-TAKE-6).
 
 use crate::cluster::Cluster;
+use crate::cluster::address_names::names;
+use crate::cluster::quorum::Protocol;
+use crate::epoch::proofs::holder_is_late;
 use crate::epoch::{EpochState, Turn};
 use crate::later::is_large;
-use crate::peers::address_names::names;
-use crate::peers::quorum::Protocol;
 use crate::resources::Resources;
 use crate::{Output, Severity};
 use hearth_cib::MemberState;
@@ -38,38 +39,31 @@ impl Ask {
     }
 }
 
-impl Cluster {
-    /// As [`hearth_config::Timing::silence`].
-    pub(crate) fn silence(&self) -> Duration {
-        self.config.cluster.timing.silence()
-    }
-
-    /// Whether the peer has been silent for so long that evidence is gathered (R-TAKE-6): from warntime on.
-    fn peer_is_late(&self, now: Timestamp) -> bool {
-        match self.protocol() {
-            // Dozens of nodes that ask for hundreds of addresses would flood the network: who is given one asks then.
-            Protocol::Majority => !self.record().is_some_and(is_large) && self.holder_is_late(now),
-            Protocol::Pair(peer) => {
-                let silent = now.since(self.members.silent_since(peer)) >= self.config.cluster.timing.warntime;
-                silent || !self.members.is_alive(peer)
-            }
-            Protocol::Single => false,
+/// Whether the peer has been silent for so long that evidence is gathered (R-TAKE-6): from warntime on.
+fn peer_is_late(cluster: &Cluster, now: Timestamp) -> bool {
+    match cluster.protocol() {
+        // Dozens of nodes that ask for hundreds of addresses would flood the network: who is given one asks then.
+        Protocol::Majority => !cluster.record().is_some_and(is_large) && holder_is_late(cluster, now),
+        Protocol::Pair(peer) => {
+            let silent = now.since(cluster.members.silent_since(peer)) >= cluster.config.cluster.timing.warntime;
+            silent || !cluster.members.is_alive(peer)
         }
+        Protocol::Single => false,
     }
+}
 
-    /// The node that may have an address by the record, and whether it is still counted on: then its answer is no news.
-    fn holder_of<'a>(&'a self, now: Timestamp, resource: &'a ResourceId) -> Option<(&'a NodeName, bool)> {
-        let record = self.ledger.record()?;
-        let holder = record.active_nodes(resource).find(|node| **node != self.local)?;
-        let lost = record.nodes.get(holder).is_none_or(|node| node.member == MemberState::Lost);
-        Some((holder, !lost && (self.is_many() || !self.members.is_dead(holder, now))))
-    }
+/// The node that may have an address by the record, and whether it is still counted on: then its answer is no news.
+fn holder_of<'a>(cluster: &'a Cluster, now: Timestamp, resource: &'a ResourceId) -> Option<(&'a NodeName, bool)> {
+    let record = cluster.ledger.record()?;
+    let holder = record.active_nodes(resource).find(|node| **node != cluster.local)?;
+    let lost = record.nodes.get(holder).is_none_or(|node| node.member == MemberState::Lost);
+    Some((holder, !lost && (cluster.is_many() || !cluster.members.is_dead(holder, now))))
+}
 
-    /// Whether something may be active on a lost peer that only its silence clears: it is asked until then.
-    fn waits_for_silence(&self, peer: &NodeName) -> bool {
-        let held_there = || self.ledger.record().is_some_and(|record| record.active_on(peer).next().is_some());
-        !self.members.is_alive(peer) && held_there()
-    }
+/// Whether something may be active on a lost peer that only its silence clears: it is asked until then.
+fn waits_for_silence(cluster: &Cluster, peer: &NodeName) -> bool {
+    let held_there = || cluster.ledger.record().is_some_and(|record| record.active_on(peer).next().is_some());
+    !cluster.members.is_alive(peer) && held_there()
 }
 
 impl EpochState {
@@ -77,7 +71,7 @@ impl EpochState {
     pub(crate) fn ask_wire(&mut self, turn: &mut Turn<'_>) {
         // What the disk holds up is judged again when that is back.
         let decided = turn.cluster.ledger.is_sole() && turn.lease.confirmed && !turn.cluster.is_held_up();
-        let late = turn.cluster.peer_is_late(turn.now) && !decided;
+        let late = peer_is_late(turn.cluster, turn.now) && !decided;
         let needed = &turn.resources.needs_wire;
         let wanted: Cow<'_, BTreeSet<ResourceId>> = match late {
             true => {
@@ -92,7 +86,7 @@ impl EpochState {
             self.asked_wire = wanted.into_owned();
             turn.fx.out.push(Output::AskWire { resources: self.asked_wire.iter().cloned().collect() });
         }
-        let silent = turn.cluster.peer().filter(|peer| late || turn.cluster.waits_for_silence(peer));
+        let silent = turn.cluster.peer().filter(|peer| late || waits_for_silence(turn.cluster, peer));
         // Refused packets count only while their address answers (R-MEM-6).
         let is_refused = |peer: &NodeName| turn.cluster.members.refused_of(peer, turn.now).is_some();
         let peers: BTreeSet<NodeName> =
@@ -119,7 +113,7 @@ impl EpochState {
 
     /// Says once that an address cannot be taken because somebody has it who should not.
     fn tell_answer(&mut self, turn: &mut Turn<'_>, resource: &ResourceId, hardware: &str) {
-        let who = match turn.cluster.holder_of(turn.now, resource) {
+        let who = match holder_of(turn.cluster, turn.now, resource) {
             Some((_, true)) => return,
             Some((holder, false)) => format!("{holder}, or another machine ({hardware}), still"),
             None => format!("Another machine ({hardware})"),

@@ -4,6 +4,8 @@ use crate::cluster::Cluster;
 use crate::epoch::EpochState;
 use crate::fencing::Fencing;
 use crate::lease::Lease;
+use crate::lease::disk_claim::{claim_wait, reset_beyond_doubt_at, unheard_is_reset_within, watchdog_of};
+use crate::lease::participation::may_resume_alone;
 use hearth_fencer::{
     ClusterSize, DiskLock, HostProbe, LocalFault, OtherRules, PeerEvidence, Pings, Policy, SignOfLife, Situation,
 };
@@ -27,7 +29,7 @@ impl EpochState {
     /// Returns why this node needs a takeover decision. `None` if it is working with its peer, is running alone with
     /// nothing left to take over, or is not one of a pair.
     pub(super) fn situation(&self, cluster: &Cluster, lease: &Lease) -> Option<Situation> {
-        if cluster.may_resume_alone() && !lease.confirmed {
+        if may_resume_alone(cluster) && !lease.confirmed {
             return Some(Situation::Reboot);
         }
         let peer = cluster.only_other()?;
@@ -155,9 +157,9 @@ fn pings(cluster: &Cluster, now: Timestamp) -> Pings {
 fn disk_lock(cluster: &Cluster, lease: &Lease, peer: &NodeName, now: Timestamp) -> Option<DiskLock> {
     cluster.config.cluster.tiebreaker_disk.as_ref()?;
     let since = lease.claimed_since(cluster, now).ok()?;
-    let reset = if lease.confirmed { Duration::ZERO } else { cluster.unheard_is_reset_within(peer) };
+    let reset = if lease.confirmed { Duration::ZERO } else { unheard_is_reset_within(cluster, peer) };
     Some(DiskLock {
-        lease_expires_at: since + cluster.claim_wait(peer).max(reset),
-        reset_at: cluster.watchdog_of(peer).map(|timeout| cluster.reset_beyond_doubt_at(peer, timeout, since)),
+        lease_expires_at: since + claim_wait(cluster, peer).max(reset),
+        reset_at: watchdog_of(cluster, peer).map(|timeout| reset_beyond_doubt_at(cluster, peer, timeout, since)),
     })
 }

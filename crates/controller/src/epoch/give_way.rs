@@ -17,28 +17,29 @@ use hearth_ledger::{Join, LedgerMessage};
 use hearth_types::{EpochName, GroupSpec, NodeName, Timestamp};
 use hearth_wire::NodeStatus;
 
-impl Cluster {
-    /// Whether the other one takes part in the same and can write itself: else nobody would be better off.
-    pub(crate) fn could_go_on(&self, peer: &NodeName) -> bool {
-        let claimed =
-            self.members.peer(peer).filter(|peer| peer.is_alive()).and_then(|peer| peer.last_heartbeat.as_ref());
-        claimed.is_some_and(|it| it.epoch.as_ref() == self.ledger.epoch() && it.status == NodeStatus::Active)
-    }
+/// Whether the other one takes part in the same and can write itself: else nobody would be better off.
+pub(crate) fn could_go_on(cluster: &Cluster, peer: &NodeName) -> bool {
+    let claimed =
+        cluster.members.peer(peer).filter(|peer| peer.is_alive()).and_then(|peer| peer.last_heartbeat.as_ref());
+    claimed.is_some_and(|it| it.epoch.as_ref() == cluster.ledger.epoch() && it.status == NodeStatus::Active)
 }
 
-impl Agreement {
-    /// And that it takes no part in that epoch any more.
-    pub(crate) fn say_that_nothing_runs(&mut self, cluster: &Cluster, peer: &NodeName, given_up: Option<EpochName>) {
-        let join = Join {
-            identity: cluster.ledger.identity(),
-            incarnation: cluster.incarnation,
-            may_run: Vec::new(),
-            number_seen: cluster.ledger.number_seen(),
-            overlap_ms: None,
-            given_up: given_up.into_iter().collect(),
-        };
-        self.send_to(cluster, peer, &PeerMessage::Ledger(Box::new(LedgerMessage::Join(join))));
-    }
+/// And that it takes no part in that epoch any more.
+pub(crate) fn say_that_nothing_runs(
+    agreement: &mut Agreement,
+    cluster: &Cluster,
+    peer: &NodeName,
+    given_up: Option<EpochName>,
+) {
+    let join = Join {
+        identity: cluster.ledger.identity(),
+        incarnation: cluster.incarnation,
+        may_run: Vec::new(),
+        number_seen: cluster.ledger.number_seen(),
+        overlap_ms: None,
+        given_up: given_up.into_iter().collect(),
+    };
+    agreement.send_to(cluster, peer, &PeerMessage::Ledger(Box::new(LedgerMessage::Join(join))));
 }
 
 impl EpochState {
@@ -55,39 +56,43 @@ impl EpochState {
             return;
         }
         self.idle_told = run;
-        turn.agreement.say_that_nothing_runs(turn.cluster, peer, theirs);
+        say_that_nothing_runs(turn.agreement, turn.cluster, peer, theirs);
     }
 }
 
-impl Resources {
-    /// Something runs here. If anything waits for a decision, all of it is to stop, once nothing is under way that may end well.
-    pub(crate) fn makes_room(&self, cluster: &Cluster, fx: &mut Effects, now: Timestamp, peer: &NodeName) -> bool {
-        let Some(record) = cluster.ledger.record() else { return false };
-        if !record.model.groups.iter().any(|group| self.waits_for_disk(cluster, record, group)) {
-            return false;
-        }
-        let moves = |id| matches!(self.executor.local_state(id), LocalState::Starting | LocalState::Stopping);
-        if record.model.resources().any(|(_, spec)| moves(&spec.id)) {
-            return false;
-        }
-        let text = format!(
-            "Not everything runs, and nothing can be decided while this node cannot write its state: it stops what runs here, \
-             so that {peer} can run all."
-        );
-        fx.problem(now, Severity::Error, "makes-room", peer.as_str(), text);
-        true
+/// Something runs here. If anything waits for a decision, all of it is to stop, once nothing is under way that may end well.
+pub(crate) fn makes_room(
+    resources: &Resources,
+    cluster: &Cluster,
+    fx: &mut Effects,
+    now: Timestamp,
+    peer: &NodeName,
+) -> bool {
+    let Some(record) = cluster.ledger.record() else { return false };
+    if !record.model.groups.iter().any(|group| waits_for_disk(resources, cluster, record, group)) {
+        return false;
     }
+    let moves = |id| matches!(resources.executor.local_state(id), LocalState::Starting | LocalState::Stopping);
+    if record.model.resources().any(|(_, spec)| moves(&spec.id)) {
+        return false;
+    }
+    let text = format!(
+        "Not everything runs, and nothing can be decided while this node cannot write its state: it stops what runs here, \
+         so that {peer} can run all."
+    );
+    fx.problem(now, Severity::Error, "makes-room", peer.as_str(), text);
+    true
+}
 
-    /// Whether a group does not run, and would if this node could write. What the other one was given it starts by itself, and
-    /// what has failed waits for somebody.
-    fn waits_for_disk(&self, cluster: &Cluster, record: &Record, group: &GroupSpec) -> bool {
-        let runs = |id| self.executor.local_state(id) == LocalState::Started;
-        let fails = || record.failures.keys().any(|(id, ..)| group.resources.iter().any(|member| member.id == *id));
-        let members = record.overrides.enabled_members(group);
-        match record.assignments.get(&group.id) {
-            Some(assignment) if assignment.node == cluster.local => !members.iter().all(|it| runs(&it.id)),
-            Some(_) => false,
-            None => !fails() && !members.is_empty(),
-        }
+/// Whether a group does not run, and would if this node could write. What the other one was given it starts by itself, and
+/// what has failed waits for somebody.
+fn waits_for_disk(resources: &Resources, cluster: &Cluster, record: &Record, group: &GroupSpec) -> bool {
+    let runs = |id| resources.executor.local_state(id) == LocalState::Started;
+    let fails = || record.failures.keys().any(|(id, ..)| group.resources.iter().any(|member| member.id == *id));
+    let members = record.overrides.enabled_members(group);
+    match record.assignments.get(&group.id) {
+        Some(assignment) if assignment.node == cluster.local => !members.iter().all(|it| runs(&it.id)),
+        Some(_) => false,
+        None => !fails() && !members.is_empty(),
     }
 }

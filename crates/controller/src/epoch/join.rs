@@ -4,9 +4,11 @@
 use crate::Severity;
 use crate::agreement::REPEAT;
 use crate::agreement::message::PeerMessage;
+use crate::alerts::alert_alone;
 use crate::cluster::Cluster;
 use crate::effects::alert::AlertKind;
 use crate::epoch::split_brain::OtherSide;
+use crate::epoch::voters::{learners_here, may_found};
 use crate::epoch::{EpochState, Turn, Waiting};
 use crate::resources::Resources;
 use hearth_cib::Record;
@@ -27,7 +29,7 @@ impl EpochState {
         let reachable: Vec<NodeName> = cluster
             .members
             .peers()
-            .filter(|(name, peer)| peer.is_alive() && !peer.is_cloned() && cluster.may_found(name))
+            .filter(|(name, peer)| peer.is_alive() && !peer.is_cloned() && may_found(cluster, name))
             .filter(|(_, peer)| {
                 let claimed = peer.last_heartbeat.as_ref();
                 claimed.is_some_and(|claimed| claimed.epoch.is_none() && claimed.digest.0 == cluster.digest.0)
@@ -41,7 +43,7 @@ impl EpochState {
             self.waiting = self.waits_to_be_let_in(cluster).map(Waiting::new);
         }
         if cluster.config.cluster.nodes.len() == 1
-            || (!reachable.is_empty() && !known && cluster.may_found(&cluster.local))
+            || (!reachable.is_empty() && !known && may_found(cluster, &cluster.local))
         {
             let waited_for = now >= cluster.members.boot_ends() || cluster.members.are_absent_off();
             cluster.ledger.poll_founding(now, &reachable, waited_for);
@@ -70,7 +72,7 @@ impl EpochState {
     /// Asks the DC that this heartbeat names; its sender if that DC is not heard, or there is none.
     pub(super) fn ask_to_join(&mut self, turn: &mut Turn<'_>, heartbeat: &Heartbeat) {
         // What this node ran must be known before it is let in: it has probed everything, or says what may run.
-        if !turn.resources.shadow_probed || turn.cluster.is_bystander(heartbeat) {
+        if !turn.resources.shadow_probed || is_bystander(turn.cluster, heartbeat) {
             return;
         }
         // What the split cost is told with the request; a stop that hangs is not waited for.
@@ -155,7 +157,14 @@ impl EpochState {
                         format!("Split-brain: {from} reports that both nodes may have served for up to {ms} ms.");
                     turn.fx.events.record_cause(turn.now, Severity::Error, "two-owners-possible", from, text.clone());
                     let overlap = Duration::from_millis(ms);
-                    turn.fx.alerts.alert_alone(turn.cluster, turn.now, AlertKind::SplitHealed { overlap }, from, text);
+                    alert_alone(
+                        &mut turn.fx.alerts,
+                        turn.cluster,
+                        turn.now,
+                        AlertKind::SplitHealed { overlap },
+                        from,
+                        text,
+                    );
                 }
                 self.joins.insert(from.clone(), join);
             }
@@ -200,7 +209,7 @@ impl EpochState {
         else {
             return;
         };
-        let names: Vec<NodeName> = cluster.learners_here(record).map(|(name, _)| name.clone()).collect();
+        let names: Vec<NodeName> = learners_here(cluster, record).map(|(name, _)| name.clone()).collect();
         for name in names {
             cluster.ledger.offer_membership(&name);
             self.handed.insert(name, now);
@@ -221,14 +230,11 @@ impl EpochState {
     }
 }
 
-impl Cluster {
-    /// Whether the sender has no vote and knows of no DC, while a voter of its epoch is heard: it can let nobody in.
-    fn is_bystander(&self, heartbeat: &Heartbeat) -> bool {
-        let is_heard = |voter: &NodeName| {
-            let said =
-                self.members.peer(voter).filter(|peer| peer.is_alive()).and_then(|it| it.last_heartbeat.as_ref());
-            said.is_some_and(|said| said.epoch == heartbeat.epoch)
-        };
-        heartbeat.dc.is_none() && !heartbeat.voters.contains(&heartbeat.from) && heartbeat.voters.iter().any(is_heard)
-    }
+/// Whether the sender has no vote and knows of no DC, while a voter of its epoch is heard: it can let nobody in.
+fn is_bystander(cluster: &Cluster, heartbeat: &Heartbeat) -> bool {
+    let is_heard = |voter: &NodeName| {
+        let said = cluster.members.peer(voter).filter(|peer| peer.is_alive()).and_then(|it| it.last_heartbeat.as_ref());
+        said.is_some_and(|said| said.epoch == heartbeat.epoch)
+    };
+    heartbeat.dc.is_none() && !heartbeat.voters.contains(&heartbeat.from) && heartbeat.voters.iter().any(is_heard)
 }

@@ -3,6 +3,7 @@
 //! could know, the epoch that can never again have a majority gives way (R-LEDGER-3, R-LEDGER-6).
 
 use crate::Severity;
+use crate::alerts::alert_alone;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
@@ -26,15 +27,13 @@ pub(crate) struct LostEpochs {
     pub strangers: BTreeSet<NodeName>,
 }
 
-impl Cluster {
-    /// Whether a rival epoch is a matter of two machines, which compare offers: nobody else votes there or here. By who
-    /// votes and not by the files, or two that go on alone while the list of nodes changes would never compare.
-    pub(crate) fn is_between_two(&self, heartbeat: &Heartbeat) -> bool {
-        let Some(record) = self.ledger.record() else { return false };
-        let sole = record.voters.len() == 1 || heartbeat.voters.len() == 1;
-        let mut voters = record.voters.iter().map(|voter| &voter.name).chain(&heartbeat.voters);
-        (sole || !self.is_many()) && voters.all(|name| [&self.local, &heartbeat.from].contains(&name))
-    }
+/// Whether a rival epoch is a matter of two machines, which compare offers: nobody else votes there or here. By who
+/// votes and not by the files, or two that go on alone while the list of nodes changes would never compare.
+pub(crate) fn is_between_two(cluster: &Cluster, heartbeat: &Heartbeat) -> bool {
+    let Some(record) = cluster.ledger.record() else { return false };
+    let sole = record.voters.len() == 1 || heartbeat.voters.len() == 1;
+    let mut voters = record.voters.iter().map(|voter| &voter.name).chain(&heartbeat.voters);
+    (sole || !cluster.is_many()) && voters.all(|name| [&cluster.local, &heartbeat.from].contains(&name))
 }
 
 impl EpochState {
@@ -179,7 +178,7 @@ impl EpochState {
                 let identity = claimed.map(|claimed| claimed.identity);
                 let text =
                     format!("{node} comes from the other side of a split: it stops what it ran there, then rejoins.");
-                fx.alerts.alert_alone(cluster, now, AlertKind::Split, &node, text);
+                alert_alone(&mut fx.alerts, cluster, now, AlertKind::Split, &node, text);
                 cluster.propose(Entry::Unclean { node: node.clone(), reason, running, identity });
             }
             self.forgotten.strangers.remove(&node);

@@ -14,10 +14,12 @@ pub(crate) mod evidence;
 pub(crate) mod give_way;
 mod join;
 mod lost_epoch;
+pub(crate) mod proofs;
 pub(crate) mod refused;
 pub(crate) mod rights;
 mod split_brain;
 mod takeover;
+pub(crate) mod voters;
 mod waiting;
 
 use crate::agreement::Agreement;
@@ -32,7 +34,7 @@ use crate::fencing::Fencing;
 use crate::lease::Lease;
 use crate::requests::Requests;
 use crate::resources::Resources;
-use hearth_cib::{Entry, Record};
+use hearth_cib::Entry;
 use hearth_ledger::Join;
 use hearth_types::{EpochName, Incarnation, NodeName, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -151,16 +153,5 @@ impl EpochState {
         let silence = self.asks.values().filter_map(|ask| ask.forgets_at(silence));
         let rival = self.rival.as_ref().and_then(Rival::says_again_at);
         silence.chain(self.waiting.as_ref().and_then(|waiting| waiting.until)).chain(rival).filter(|at| *at > now).min()
-    }
-}
-
-impl Cluster {
-    /// The record of a node that has no epoch: the resources of its own files, none of them wanted.
-    pub(crate) fn empty_shadow(&self) -> Option<Record> {
-        let name = EpochName { number: 0, founder: self.local.clone(), nonce: 0 };
-        let mut record = Record::found(name, Vec::new());
-        let index = record.applied.next();
-        record.apply(index, &self.resources_entry(self.config.cluster.nodes.clone())).ok()?;
-        Some(record)
     }
 }

@@ -5,11 +5,13 @@ use crate::Severity;
 use crate::agreement::REPEAT;
 use crate::agreement::message::PeerMessage;
 use crate::agreement::repeats::Repeats;
-use crate::cluster::{Cluster, Shutdown};
+use crate::alerts::alert_alone;
+use crate::cluster::Shutdown;
 use crate::effects::alert::AlertKind;
 use crate::epoch::join::SPLIT_TOLD_WITHIN;
+use crate::epoch::lost_epoch::is_between_two;
 use crate::epoch::{EpochState, Turn};
-use crate::lease::Lease;
+use crate::requests::requests_of_this_epoch;
 use hearth_cib::{Entry, Record};
 use hearth_ledger::{LedgerMessage, Relation, RivalOffer};
 use hearth_types::{EpochName, NodeName, ResourceId, Timestamp};
@@ -66,14 +68,6 @@ pub(crate) struct OtherSide<'a> {
     pub since: Timestamp,
     /// Whether both went on alone.
     pub is_rival: bool,
-}
-
-impl Lease {
-    /// The longest that the other side can have gone on without us: since it was last known to be with us, and as long as
-    /// this run lasts if it never was.
-    fn split_bound(&self, cluster: &Cluster, now: Timestamp) -> Duration {
-        now.since(self.last_together.unwrap_or(cluster.members.started_at()))
-    }
 }
 
 impl EpochState {
@@ -190,7 +184,7 @@ impl EpochState {
 
     fn meet_rival(&mut self, turn: &mut Turn<'_>, heartbeat: &Heartbeat) {
         let Some(epoch) = turn.cluster.ledger.epoch().cloned() else { return };
-        if !turn.cluster.is_between_two(heartbeat) {
+        if !is_between_two(turn.cluster, heartbeat) {
             return self.meet_rival_of_many(turn, heartbeat);
         }
         let same = self.rival.as_ref().is_some_and(|rival| rival.own.epoch == epoch);
@@ -292,7 +286,7 @@ impl EpochState {
         let local = &turn.cluster.local;
         let told =
             format!("Split-brain: {peer} and {local} both ran alone. {peer} stops its groups, {local} continues.");
-        turn.fx.alerts.alert_alone(turn.cluster, turn.now, AlertKind::Split, &peer, told);
+        alert_alone(&mut turn.fx.alerts, turn.cluster, turn.now, AlertKind::Split, &peer, told);
         let reason = "it ran alone, too, during the split".to_owned();
         let identity =
             turn.cluster.members.peer(&peer).and_then(|it| it.last_heartbeat.as_ref()).map(|claimed| claimed.identity);
@@ -347,7 +341,7 @@ impl EpochState {
     pub(crate) fn stop_by_own_record(&mut self, turn: &mut Turn<'_>) {
         turn.lease.watchdog.lose(turn.resources.executor.held());
         turn.fx.volatile_dirty = true;
-        let lost_requests = turn.cluster.requests_of_this_epoch();
+        let lost_requests = requests_of_this_epoch(turn.cluster);
         if !lost_requests.is_empty() {
             let text = format!("Commands given on this side of the split are lost: {}.", lost_requests.join("; "));
             turn.fx.events.note(turn.now, Severity::Error, "requests-lost", turn.cluster.local.clone(), text);

@@ -1,12 +1,14 @@
 //! The explanation of a takeover decision, for the status and the log.
 
 use crate::cluster::Cluster;
+use crate::cluster::signs_of_life::IndirectSign;
+use crate::epoch::EpochState;
 use crate::fencing::Fencing;
 use crate::lease::Lease;
-use crate::peers::signs_of_life::IndirectSign;
 use hearth_fencer::{Evidence, LocalFault, OtherRules, SignOfLife, Uncleared, WaitReason};
 use hearth_types::{NodeName, PermitKind, Timestamp};
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// What a node is waiting for before it continues.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -166,6 +168,19 @@ pub(super) fn permit_reason(
         }
         (Evidence::Assumed, _) => {
             format!("no heartbeat from {peer} for deadtime, and neither fencing nor a tiebreaker is configured")
+        }
+    }
+}
+
+impl EpochState {
+    /// How long what is waited for may take, and how to have it earlier; empty: nobody knows.
+    pub(crate) fn time_left(&self, now: Timestamp) -> String {
+        let until = self.waiting.as_ref().and_then(|waiting| waiting.until);
+        let left = until.map_or(Duration::ZERO, |until| until.since(now));
+        if left.is_zero() {
+            String::new()
+        } else {
+            format!(" ({:.0} s more); start hearthd there", left.as_secs_f64().ceil())
         }
     }
 }

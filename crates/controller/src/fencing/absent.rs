@@ -29,13 +29,6 @@ pub(super) struct Asked {
     answered_at: Timestamp,
 }
 
-impl Cluster {
-    /// `wait_for_all no`, of a pair.
-    pub(crate) fn starts_alone(&self) -> bool {
-        self.config.cluster.fencing.starts_alone && !self.is_many()
-    }
-}
-
 impl Fencing {
     /// Asks the first level of devices of each: all of them must call it off, for it may have two supplies.
     pub(super) fn ask_for_absent(&mut self, cluster: &Cluster, lease: &Lease, now: Timestamp, out: &mut Vec<Output>) {

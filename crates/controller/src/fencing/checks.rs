@@ -1,10 +1,12 @@
 //! Whether fence devices would work: they are asked on a schedule (R-PAIR-4).
 
+use crate::alerts::alert_alone;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::effects::alert::{AlertKind, DeviceState};
 use crate::effects::alert_queue::Alerts;
 use crate::fencing::Fencing;
+use crate::fencing::results::device_name;
 use crate::{Output, Severity};
 use hearth_config::FenceKind;
 use hearth_types::{FenceId, FenceTask, Timestamp};
@@ -112,7 +114,7 @@ impl Fencing {
         }
         let refusals = self.registering.refusals();
         troubles.extend(refusals.map(|(position, why)| {
-            format!("{} could not register this node at its disks ({why})", cluster.device_name(position))
+            format!("{} could not register this node at its disks ({why})", device_name(cluster, position))
         }));
         (!troubles.is_empty()).then(|| format!("But fence devices are broken: {}.", troubles.join("; ")))
     }
@@ -157,7 +159,7 @@ impl Fencing {
         check.last = Some((now, result.clone()));
         let news = check.news(now, &result);
         if let Some(state) = news {
-            fx.alerts.alert_device(cluster, now, &name, state, &result);
+            alert_device(&mut fx.alerts, cluster, now, &name, state, &result);
         }
         match (worked, result) {
             (Some(true), Ok(_)) | (Some(false), Err(_)) => {}
@@ -176,22 +178,20 @@ impl Fencing {
     }
 }
 
-impl Alerts {
-    fn alert_device(
-        &mut self,
-        cluster: &Cluster,
-        now: Timestamp,
-        device: &str,
-        state: DeviceState,
-        result: &Result<String, String>,
-    ) {
-        let said = result.as_ref().err().map(String::as_str).unwrap_or_default();
-        let text = match state {
-            DeviceState::Fails => format!("The fence device {device} does NOT work: {said}."),
-            DeviceState::Stale => format!("The fence device {device} has not worked for a day: {said}."),
-            DeviceState::Works => format!("The fence device {device} works again."),
-        };
-        let what = AlertKind::FenceDevice { device: device.to_owned(), state };
-        self.alert_alone(cluster, now, what, &cluster.local.clone(), text);
-    }
+fn alert_device(
+    alerts: &mut Alerts,
+    cluster: &Cluster,
+    now: Timestamp,
+    device: &str,
+    state: DeviceState,
+    result: &Result<String, String>,
+) {
+    let said = result.as_ref().err().map(String::as_str).unwrap_or_default();
+    let text = match state {
+        DeviceState::Fails => format!("The fence device {device} does NOT work: {said}."),
+        DeviceState::Stale => format!("The fence device {device} has not worked for a day: {said}."),
+        DeviceState::Works => format!("The fence device {device} works again."),
+    };
+    let what = AlertKind::FenceDevice { device: device.to_owned(), state };
+    alert_alone(alerts, cluster, now, what, &cluster.local.clone(), text);
 }

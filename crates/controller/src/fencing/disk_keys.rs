@@ -7,6 +7,7 @@
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::fencing::Fencing;
+use crate::fencing::results::device_name;
 use crate::lease::Lease;
 use crate::resources::Resources;
 use crate::{Output, Severity};
@@ -56,7 +57,7 @@ impl Fencing {
         result: &Result<String, String>,
     ) -> bool {
         let Some(position) = self.registering.running.remove(&id) else { return false };
-        let (name, local) = (cluster.device_name(position), cluster.local.clone());
+        let (name, local) = (device_name(cluster, position), cluster.local.clone());
         match result {
             Ok(_) => {
                 if self.registering.refused.remove(&position).is_some() {
@@ -116,13 +117,5 @@ impl Fencing {
             let timeout = cluster.config.cluster.fencing.time_for(&device, task);
             fx.out.push(Output::Fence { id, device: Box::new(device), node, task, timeout, heard_at: None });
         }
-    }
-}
-
-impl Lease {
-    /// Whether anything runs here that could write to a disk, or may, by what the daemon before has left.
-    fn may_write(&self, resources: &Resources) -> bool {
-        let left = self.inherited.iter().filter(|_| !resources.probes_done);
-        self.started.iter().chain(left).any(|started| started.spec.address().is_none())
     }
 }

@@ -10,79 +10,77 @@ use crate::requests::Requests;
 use hearth_cib::{Entry, FENCED_FROM, MemberState, Record, ResourceState};
 use hearth_types::{Admission, GroupSpec, NodeName, OnFail, OpAction, PermitKind, ResourceId, Timestamp};
 
-impl Cluster {
-    /// What did not stop on a machine that takes part, or was lost for that, and which no span of time clears: every stage
-    /// of its stop failed in the run that the record admitted, and nobody has cleared that since.
-    pub(crate) fn unstopped<'a>(&self, record: &'a Record, node: &NodeName) -> Option<&'a ResourceId> {
-        let known = record.nodes.get(node)?;
-        let run = match *node == self.local {
-            true => Some(self.incarnation),
-            false => self.members.peer(node).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation),
-        };
-        // Whoever is silent is lost anyway, and a daemon that was started anew says itself what runs there.
-        if run != Some(known.incarnation) || !matches!(known.member, MemberState::Admitted | MemberState::Lost) {
-            return None;
-        }
-        let open = |id: &ResourceId| {
-            let blocked = record.states.get(&(id.clone(), node.clone())) == Some(&ResourceState::Blocked);
-            let by_time = self.is_many() && record.spec(id).is_some_and(|spec| spec.address().is_some());
-            let is_wanted = self.failing().response(id, OpAction::Stop) == OnFail::Fence;
-            blocked && !by_time && is_wanted && record.failure_count(id, node, OpAction::Stop) > 0
-        };
-        // Few stops fail: with hundreds of resources that is the shorter list.
-        let failed = record.failures.keys().filter(|(id, on, action)| {
-            on == node && if *action == OpAction::Stop { open(id) } else { self.is_fatal(record, id, node) }
-        });
-        let failed = failed.map(|(id, ..)| id).filter(|id| record.flag(id, node).is_some());
-        failed.filter_map(|id| Some((record.model.place(id)?, id))).min().map(|(_, id)| id)
+/// What did not stop on a machine that takes part, or was lost for that, and which no span of time clears: every stage
+/// of its stop failed in the run that the record admitted, and nobody has cleared that since.
+pub(crate) fn unstopped<'a>(cluster: &Cluster, record: &'a Record, node: &NodeName) -> Option<&'a ResourceId> {
+    let known = record.nodes.get(node)?;
+    let run = match *node == cluster.local {
+        true => Some(cluster.incarnation),
+        false => cluster.members.peer(node).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation),
+    };
+    // Whoever is silent is lost anyway, and a daemon that was started anew says itself what runs there.
+    if run != Some(known.incarnation) || !matches!(known.member, MemberState::Admitted | MemberState::Lost) {
+        return None;
     }
+    let open = |id: &ResourceId| {
+        let blocked = record.states.get(&(id.clone(), node.clone())) == Some(&ResourceState::Blocked);
+        let by_time = cluster.is_many() && record.spec(id).is_some_and(|spec| spec.address().is_some());
+        let is_wanted = cluster.failing().response(id, OpAction::Stop) == OnFail::Fence;
+        blocked && !by_time && is_wanted && record.failure_count(id, node, OpAction::Stop) > 0
+    };
+    // Few stops fail: with hundreds of resources that is the shorter list.
+    let failed = record.failures.keys().filter(|(id, on, action)| {
+        on == node && if *action == OpAction::Stop { open(id) } else { is_fatal(cluster, record, id, node) }
+    });
+    let failed = failed.map(|(id, ..)| id).filter(|id| record.flag(id, node).is_some());
+    failed.filter_map(|id| Some((record.model.place(id)?, id))).min().map(|(_, id)| id)
+}
 
-    fn is_fatal(&self, record: &Record, id: &ResourceId, node: &NodeName) -> bool {
-        record.has_fatal_failure(&self.failing(), id, node)
-    }
+fn is_fatal(cluster: &Cluster, record: &Record, id: &ResourceId, node: &NodeName) -> bool {
+    record.has_fatal_failure(&cluster.failing(), id, node)
+}
 
-    /// What became of it there, behind its name.
-    fn fate(&self, record: &Record, id: &ResourceId, node: &NodeName) -> &'static str {
-        if self.is_fatal(record, id, node) { "failed" } else { "did not stop" }
-    }
+/// What became of it there, behind its name.
+fn fate(cluster: &Cluster, record: &Record, id: &ResourceId, node: &NodeName) -> &'static str {
+    if is_fatal(cluster, record, id, node) { "failed" } else { "did not stop" }
+}
 
-    /// What did not stop there, where a device can turn the machine off and another node could run the resource then.
-    pub(crate) fn to_be_fenced<'a>(&self, record: &'a Record, node: &NodeName) -> Option<&'a ResourceId> {
-        let covered = |device: &hearth_config::FenceDevice| device.targets.contains_key(node);
-        let resource = self.unstopped(record, node)?;
-        // A daemon of before would lead on, and let the machine in again.
-        let known_to_all = !self.is_many() || record.wire_version >= FENCED_FROM;
-        let known = record.nodes.get(node)?;
-        let lost = known.member == MemberState::Lost;
-        let able = |other: &&NodeName| {
-            let here = **other == self.local || self.members.is_alive(other);
-            let whole = record.check_node(other).is_ok() && !record.model.is_witness(other);
-            let takes_work = !self.leaving.contains(*other) && !record.overrides.standby.contains_key(*other);
-            *other != node && here && whole && takes_work && self.unstopped(record, other).is_none()
-        };
-        let worth_it = lost || (!self.leaving.contains(node) && record.nodes.keys().any(|other| able(&other)));
-        (self.config.cluster.fencing.devices.iter().any(covered) && worth_it && known_to_all).then_some(resource)
-    }
+/// What did not stop there, where a device can turn the machine off and another node could run the resource then.
+pub(crate) fn to_be_fenced<'a>(cluster: &Cluster, record: &'a Record, node: &NodeName) -> Option<&'a ResourceId> {
+    let covered = |device: &hearth_config::FenceDevice| device.targets.contains_key(node);
+    let resource = unstopped(cluster, record, node)?;
+    // A daemon of before would lead on, and let the machine in again.
+    let known_to_all = !cluster.is_many() || record.wire_version >= FENCED_FROM;
+    let known = record.nodes.get(node)?;
+    let lost = known.member == MemberState::Lost;
+    let able = |other: &&NodeName| {
+        let here = **other == cluster.local || cluster.members.is_alive(other);
+        let whole = record.check_node(other).is_ok() && !record.model.is_witness(other);
+        let takes_work = !cluster.leaving.contains(*other) && !record.overrides.standby.contains_key(*other);
+        *other != node && here && whole && takes_work && unstopped(cluster, record, other).is_none()
+    };
+    let worth_it = lost || (!cluster.leaving.contains(node) && record.nodes.keys().any(|other| able(&other)));
+    (cluster.config.cluster.fencing.devices.iter().any(covered) && worth_it && known_to_all).then_some(resource)
+}
 
-    /// One sentence on a machine that is turned off for what did not stop, and what goes with it.
-    pub(crate) fn fence_for_stop(&self, record: &Record, node: &NodeName) -> Option<String> {
-        let resource = self.to_be_fenced(record, node)?;
-        let group = |id: &ResourceId| record.model.resource(id).map(|(group, _)| &group.id);
-        let others = record.active_on(node).filter(|id| group(id) != group(resource));
-        let others: Vec<&str> = others.map(ResourceId::as_str).collect();
-        let besides = match others.is_empty() {
-            true => String::new(),
-            false => format!(", which also ends {}", others.join(", ")),
-        };
-        let fate = self.fate(record, resource, node);
-        Some(format!("{resource} {fate} on {node}, so {node} is fenced{besides}"))
-    }
+/// One sentence on a machine that is turned off for what did not stop, and what goes with it.
+pub(crate) fn fence_for_stop(cluster: &Cluster, record: &Record, node: &NodeName) -> Option<String> {
+    let resource = to_be_fenced(cluster, record, node)?;
+    let group = |id: &ResourceId| record.model.resource(id).map(|(group, _)| &group.id);
+    let others = record.active_on(node).filter(|id| group(id) != group(resource));
+    let others: Vec<&str> = others.map(ResourceId::as_str).collect();
+    let besides = match others.is_empty() {
+        true => String::new(),
+        false => format!(", which also ends {}", others.join(", ")),
+    };
+    let fate = fate(cluster, record, resource, node);
+    Some(format!("{resource} {fate} on {node}, so {node} is fenced{besides}"))
+}
 
-    /// Whether a machine that the record calls lost is kept out, though it is heard: it is turned off first.
-    pub(crate) fn waits_for_fence(&self, record: &Record, node: &NodeName) -> bool {
-        let lost = record.nodes.get(node).is_some_and(|known| known.member == MemberState::Lost);
-        lost && self.is_many() && self.to_be_fenced(record, node).is_some()
-    }
+/// Whether a machine that the record calls lost is kept out, though it is heard: it is turned off first.
+pub(crate) fn waits_for_fence(cluster: &Cluster, record: &Record, node: &NodeName) -> bool {
+    let lost = record.nodes.get(node).is_some_and(|known| known.member == MemberState::Lost);
+    lost && cluster.is_many() && to_be_fenced(cluster, record, node).is_some()
 }
 
 impl Fencing {
@@ -93,11 +91,11 @@ impl Fencing {
         record: &Record,
         group: &GroupSpec,
     ) -> Option<String> {
-        let mut held = record.nodes.keys().filter_map(|node| Some((node, cluster.to_be_fenced(record, node)?)));
+        let mut held = record.nodes.keys().filter_map(|node| Some((node, to_be_fenced(cluster, record, node)?)));
         let (node, id) = held.find(|(_, id)| group.resources.iter().any(|member| member.id == **id))?;
         let stands = self.fence_text(cluster, cluster.last_wake_at, node);
         let stands = if stands.is_empty() { stands } else { format!(" ({stands})") };
-        let why = cluster.fence_for_stop(record, node)?;
+        let why = fence_for_stop(cluster, record, node)?;
         Some(format!("{why}{stands}, unless you end {id} there by hand, then `hearth clear {id}`"))
     }
 
@@ -140,9 +138,9 @@ pub(crate) fn lose_unstopped(
         admitted && **name != cluster.local && !cluster.fence_levels(name).is_empty()
     };
     let found = record.nodes.keys().filter(condemned).find_map(|name| {
-        let resource = cluster.to_be_fenced(record, name)?;
-        let text = cluster.fence_for_stop(record, name)?;
-        let reason = format!("{resource} {} there, so it is fenced", cluster.fate(record, resource, name));
+        let resource = to_be_fenced(cluster, record, name)?;
+        let text = fence_for_stop(cluster, record, name)?;
+        let reason = format!("{resource} {} there, so it is fenced", fate(cluster, record, resource, name));
         Some((name.clone(), record.nodes.get(name)?.admission, reason, text))
     });
     let Some((node, admission, reason, text)) = found else { return };
@@ -160,7 +158,7 @@ pub(crate) fn is_led_by_unstopped(cluster: &Cluster, requests: &Requests, lease:
         return false;
     };
     let able = dc != cluster.local && record.is_admitted(&cluster.local) && !cluster.fence_levels(&dc).is_empty();
-    able && cluster.unstopped(record, &cluster.local).is_none() && cluster.to_be_fenced(record, &dc).is_some()
+    able && unstopped(cluster, record, &cluster.local).is_none() && to_be_fenced(cluster, record, &dc).is_some()
 }
 
 /// The record by which machines are turned off, where that may be done from here.
@@ -191,7 +189,7 @@ impl Fencing {
         if cluster.fence_levels(peer).is_empty() || !record.is_admitted(peer) {
             return;
         }
-        let Some(text) = cluster.fence_for_stop(record, peer) else { return };
+        let Some(text) = fence_for_stop(cluster, record, peer) else { return };
         if self.want_unstopped(cluster, now, peer, None) {
             fx.events.record_cause(now, Severity::Error, "fence-for-stop", peer, format!("{text}."));
         }

@@ -2,31 +2,13 @@
 
 use crate::cluster::Cluster;
 use crate::fencing::Fencing;
+use crate::fencing::failed_stop::waits_for_fence;
 use crate::lease::Lease;
 use crate::requests::Requests;
 use hearth_cib::{Entry, FENCED_FROM, MemberState, NodeRecord, Record, RequestId};
-use hearth_types::{Admission, NodeName, PermitKind, ResourceId, Timestamp};
+use hearth_types::{Admission, NodeName, ResourceId, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
-
-impl Cluster {
-    /// Whether every daemon of the record can read that a machine is off (R-WIRE-6).
-    pub(crate) fn may_say_fenced(&self) -> bool {
-        self.record().is_some_and(|record| record.wire_version >= FENCED_FROM)
-    }
-
-    /// The name of a permit in the record: one that every daemon of the pair can read. What the older one clears there,
-    /// beside a silent machine, is the same, and no stronger one of then is anything but the peer's own word.
-    pub(crate) fn permit_to_say(&self, permit: PermitKind) -> PermitKind {
-        if permit == PermitKind::Fenced && !self.may_say_fenced() { PermitKind::Tiebreaker } else { permit }
-    }
-
-    /// The permit that is meant by its name in the record: where ha.cf has no tiebreaker, that name stands for a fence.
-    pub(crate) fn permit_meant(&self, permit: PermitKind) -> PermitKind {
-        let stands_in = permit == PermitKind::Tiebreaker && !self.has_tiebreaker();
-        if stands_in && !self.may_say_fenced() { PermitKind::Fenced } else { permit }
-    }
-}
 
 impl Fencing {
     /// Of three and more: the DC fences what is lost and may still run something that no span of time clears, and tells
@@ -43,7 +25,7 @@ impl Fencing {
         let lost: Vec<(NodeName, Admission)> =
             record.nodes.iter().filter(owes).map(|(name, node)| (name.clone(), node.admission)).collect();
         for (node, admission) in lost {
-            if cluster.ledger.record().is_some_and(|record| cluster.waits_for_fence(record, &node)) {
+            if cluster.ledger.record().is_some_and(|record| waits_for_fence(cluster, record, &node)) {
                 self.want_unstopped(cluster, now, &node, Some(admission));
             } else if cluster.members.is_alive(&node) || cluster.is_alive_for_majority(&node) {
                 // Whoever is heard says itself what runs there.

@@ -3,9 +3,11 @@
 
 mod absent;
 mod checks;
+pub(crate) mod commands;
 mod disk_keys;
 pub(crate) mod failed_stop;
 pub(crate) mod losses;
+mod never_seen;
 mod orders;
 mod results;
 pub(crate) mod right;
@@ -122,22 +124,6 @@ impl Fencing {
     pub(crate) fn next_id(&mut self) -> FenceId {
         self.number += 1;
         FenceId(self.number)
-    }
-}
-
-impl Cluster {
-    pub(crate) fn devices(&self) -> &[FenceDevice] {
-        &self.config.cluster.fencing.devices
-    }
-
-    /// Positions of the devices with which this node can turn `target` off, a level each of those that must all work.
-    pub(crate) fn fence_levels(&self, target: &NodeName) -> Vec<Vec<usize>> {
-        self.config.cluster.fencing.levels(&self.local, target)
-    }
-
-    /// When that machine was last heard, if it ever was in this run.
-    pub(crate) fn heard_at(&self, node: &NodeName) -> Option<Timestamp> {
-        self.members.peer(node).map(|view| view.last_heard_at).filter(|at| *at > Timestamp::ZERO)
     }
 }
 

@@ -3,8 +3,9 @@
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::fencing::Fencing;
-use crate::fencing::results::{Past, Told};
+use crate::fencing::results::{Past, Told, device_name, tell_left_off};
 use crate::fencing::right::FencingRight;
+use crate::fencing::word::{is_heard_as, is_not_denied};
 use crate::lease::Lease;
 use crate::resources::Resources;
 use crate::{Output, Severity};
@@ -17,11 +18,9 @@ use std::time::Duration;
 const LOOP_MAX: usize = 3;
 const LOOP_WINDOW: Duration = Duration::from_secs(600);
 
-impl Cluster {
-    /// Whether something may run there that nobody else can have before the machine is off: it is down meanwhile.
-    fn is_waited_for(&self, node: &NodeName) -> bool {
-        self.ledger.record().is_some_and(|record| record.active_on(node).next().is_some())
-    }
+/// Whether something may run there that nobody else can have before the machine is off: it is down meanwhile.
+fn is_waited_for(cluster: &Cluster, node: &NodeName) -> bool {
+    cluster.ledger.record().is_some_and(|record| record.active_on(node).next().is_some())
 }
 
 impl Fencing {
@@ -62,17 +61,17 @@ impl Fencing {
         for (node, it) in all {
             let waits = wanted.contains(&node) && it.fence.confirmed().is_none();
             let switches_on = !wanted.contains(&node) && it.fence.due_on().is_some();
-            if it.fence.is_running() || waits || switches_on || cluster.is_not_denied(&node, &it) {
+            if it.fence.is_running() || waits || switches_on || is_not_denied(cluster, &node, &it) {
                 fences.insert(node, it);
                 continue;
             }
-            if it.run.is_some() && it.fence.confirmed().is_some() && cluster.is_heard_as(&node, &it) {
+            if it.run.is_some() && it.fence.confirmed().is_some() && is_heard_as(cluster, &node, &it) {
                 let text = format!(
                     "{node} still sends heartbeats although its fence device reported it off. Check which machine the device controls."
                 );
                 fx.events.note(now, Severity::Error, "fence-denied", &node, text);
             }
-            cluster.tell_left_off(fx, now, &node, &it.fence);
+            tell_left_off(cluster, fx, now, &node, &it.fence);
         }
         self.fences = std::mem::take(fences);
         for node in &wanted {
@@ -96,7 +95,7 @@ impl Fencing {
         if self.no_right_to_fence(cluster, node).is_some() {
             return;
         }
-        let is_needed = by_person || cluster.is_waited_for(node);
+        let is_needed = by_person || is_waited_for(cluster, node);
         let limited = self.limited_until(now, node).filter(|_| !is_needed);
         if let (Some(until), Some(wanted)) = (limited, self.fences.get_mut(node)) {
             wanted.fence.put_off(until);
@@ -109,7 +108,7 @@ impl Fencing {
             }
             return;
         }
-        let level: Vec<String> = wanted.fence.level().iter().map(|at| cluster.device_name(*at)).collect();
+        let level: Vec<String> = wanted.fence.level().iter().map(|at| device_name(cluster, *at)).collect();
         let Some(device) = cluster.config.cluster.fencing.devices.get(due.device).cloned() else { return };
         let id = self.next_id();
         let known = cluster.ledger.record().map_or(Index(0), |record| record.applied);

@@ -1,6 +1,7 @@
 //! What came of orders to fence devices, and what a level of several devices is told once the machine was off: to switch on
 //! again (R-PAIR-1, R-TAKE-1).
 
+use crate::alerts::alert_alone;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
@@ -59,22 +60,20 @@ impl Past {
     }
 }
 
-impl Cluster {
-    pub(crate) fn device_name(&self, position: usize) -> String {
-        self.devices().get(position).map(|device| device.name.clone()).unwrap_or_default()
-    }
+pub(crate) fn device_name(cluster: &Cluster, position: usize) -> String {
+    cluster.devices().get(position).map(|device| device.name.clone()).unwrap_or_default()
+}
 
-    fn left_off(&self, fence: &Fence) -> String {
-        fence.left_off().iter().map(|at| self.device_name(*at)).collect::<Vec<_>>().join(" and ")
-    }
+fn left_off(cluster: &Cluster, fence: &Fence) -> String {
+    fence.left_off().iter().map(|at| device_name(cluster, *at)).collect::<Vec<_>>().join(" and ")
+}
 
-    /// Nobody wants a machine to be fenced any more, of which a level that failed has switched off something.
-    pub(crate) fn tell_left_off(&self, fx: &mut Effects, now: Timestamp, node: &NodeName, fence: &Fence) {
-        let names = self.left_off(fence);
-        if !names.is_empty() {
-            let text = format!("{names} left a supply of {node} switched off: switch it on yourself.");
-            fx.events.record_cause(now, Severity::Warning, "left-off", node, text);
-        }
+/// Nobody wants a machine to be fenced any more, of which a level that failed has switched off something.
+pub(crate) fn tell_left_off(cluster: &Cluster, fx: &mut Effects, now: Timestamp, node: &NodeName, fence: &Fence) {
+    let names = left_off(cluster, fence);
+    if !names.is_empty() {
+        let text = format!("{names} left a supply of {node} switched off: switch it on yourself.");
+        fx.events.record_cause(now, Severity::Warning, "left-off", node, text);
     }
 }
 
@@ -107,7 +106,7 @@ impl Fencing {
             (Ended::Failed | Ended::AllFailed, _) => {
                 let why = result.as_ref().err().map(String::as_str).unwrap_or_default();
                 let stays = self.fences.get(node).filter(|_| level.len() > 1);
-                let stays = stays.map(|wanted| cluster.left_off(&wanted.fence)).filter(|names| !names.is_empty());
+                let stays = stays.map(|wanted| left_off(cluster, &wanted.fence)).filter(|names| !names.is_empty());
                 let stays =
                     stays.map(|names| format!(" The supply that {names} switched off stays off.")).unwrap_or_default();
                 (Severity::Error, "fence-failed", format!("{device} could not fence {node}: {why}.{stays}"))
@@ -133,7 +132,7 @@ impl Fencing {
         for node in self.fences.keys().cloned().collect::<Vec<_>>() {
             let Some(wanted) = self.fences.get(&node) else { continue };
             let Some(position) = wanted.fence.due_on() else { continue };
-            let level = wanted.fence.level().iter().map(|at| cluster.device_name(*at)).collect();
+            let level = wanted.fence.level().iter().map(|at| device_name(cluster, *at)).collect();
             let Some(device) = cluster.devices().get(position).cloned() else { continue };
             let (id, task) = (self.next_id(), FenceTask::On);
             if let Some(wanted) = self.fences.get_mut(&node) {
@@ -174,7 +173,7 @@ impl Fencing {
             fx.events.note(now, severity, name, &node, text);
         } else {
             fx.events.record_cause(now, severity, name, &node, text.clone());
-            fx.alerts.alert_alone(cluster, now, AlertKind::Fence { task, done: !bad }, &node, text);
+            alert_alone(&mut fx.alerts, cluster, now, AlertKind::Fence { task, done: !bad }, &node, text);
         }
         if ended == Ended::Off && told.level.len() > 1 {
             self.plan_to_switch_on(cluster, &node);

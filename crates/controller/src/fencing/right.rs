@@ -39,13 +39,11 @@ impl FencingRight {
     }
 }
 
-impl Cluster {
-    /// Whether this node takes part in its epoch, and has accepted no end of it without itself: such an end may be decided,
-    /// and known to the other one alone.
-    fn has_a_part(&self) -> bool {
-        let end = self.ledger.accepted_end();
-        self.ledger.takes_part() && (end.is_empty() || end.contains(&self.local))
-    }
+/// Whether this node takes part in its epoch, and has accepted no end of it without itself: such an end may be decided,
+/// and known to the other one alone.
+fn has_a_part(cluster: &Cluster) -> bool {
+    let end = cluster.ledger.accepted_end();
+    cluster.ledger.takes_part() && (end.is_empty() || end.contains(&cluster.local))
 }
 
 impl Fencing {
@@ -61,7 +59,7 @@ impl Fencing {
         if cluster.has_leases() || entitled || self.is_unseen(cluster, node) || self.is_left_alone_by(cluster, node) {
             return None;
         }
-        Some(match cluster.has_a_part() {
+        Some(match has_a_part(cluster) {
             true => "this node has not heard from it since it booted, so it might itself be the one that was fenced",
             false => "this node is not a member of the cluster that it may be serving",
         })
@@ -74,7 +72,7 @@ impl Fencing {
         if !cluster.config.cluster.fencing.is_configured() || cluster.has_leases() {
             return;
         }
-        if !cluster.has_a_part() {
+        if !has_a_part(cluster) {
             return self.give_up_right(fx);
         }
         let Some(peer) = cluster.only_other() else { return };

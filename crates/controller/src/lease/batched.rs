@@ -5,6 +5,7 @@
 
 use crate::cluster::Cluster;
 use crate::lease::Lease;
+use crate::lease::gate::renew_period;
 use hearth_types::{LinkId, MessageNumber, Timestamp};
 use hearth_wire::{Heartbeat, Message};
 use serde::{Deserialize, Serialize};
@@ -79,7 +80,7 @@ impl Lease {
             self.next_tick_at = at + timing.keepalive.max(MIN_TICK_PERIOD).min(timing.lease() / 8);
         }
         if let Some(at) = batch.renewed_at {
-            self.next_renew_at = at + cluster.renew_period();
+            self.next_renew_at = at + renew_period(cluster);
         }
     }
 }

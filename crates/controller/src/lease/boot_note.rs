@@ -12,6 +12,7 @@ use hearth_ledger::Draft;
 use hearth_types::{NodeIdentity, NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// What the next daemon of this boot may read (R-TAKE-4).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -96,6 +97,14 @@ impl Lease {
             self.noted = Some(note.clone());
             let text = Draft::new(move || serde_json::to_string(&note).unwrap_or_default());
             fx.out.push(Output::Volatile { text });
+        }
+    }
+
+    /// What the run before has left of that: if the other one has gone on since, there were never two owners.
+    pub(crate) fn recall_stop(&mut self, cluster: &mut Cluster, written_ago: Option<Duration>) {
+        if cluster.ledger.has_stopped_cleanly() {
+            self.idle_before = written_ago.filter(|_| self.inherited.is_empty());
+            cluster.ledger.set_stopped_cleanly(false);
         }
     }
 }

@@ -6,9 +6,9 @@
 //! holds it gives it back when it needs it no more: both are together again, and the other one carries it by its vouch.
 
 use crate::cluster::Cluster;
+use crate::cluster::address_names::names;
 use crate::effects::Effects;
 use crate::lease::Lease;
-use crate::peers::address_names::names;
 use crate::resources::Resources;
 use crate::{Output, Severity};
 use hearth_cib::{Entry, Record};
@@ -91,118 +91,97 @@ impl DiskClaim {
     }
 }
 
-impl Cluster {
-    /// The tiebreaker that ha.cf names.
-    pub(crate) fn own_tiebreaker(&self) -> Option<Named> {
-        let settings = &self.config.cluster;
-        let ping = || settings.permits.tiebreaker_ping.then_some(Named::Ping);
-        settings.tiebreaker_disk.is_some().then_some(Named::Disk).or_else(ping)
-    }
+/// What people are told of a tiebreaker that only the other node names; none: both name the same.
+pub(crate) fn note_counted_on(cluster: &Cluster) -> Option<String> {
+    let named = match cluster.counted_on().filter(|_| cluster.ledger.record().is_some_and(|it| it.voters.len() == 2))? {
+        Named::Ping => "ping",
+        Named::Disk => "disk",
+    };
+    let other = cluster.only_other()?;
+    Some(format!(
+        "{other} uses `tiebreaker {named}`, which is missing in ha.cf here: this node runs its groups only while {other} \
+         hears it{}. Write the same ha.cf on both.",
+        if named == "ping" { " or the ping targets answer" } else { "" }
+    ))
+}
 
-    /// Whether ha.cf names a tiebreaker.
-    pub(crate) fn has_tiebreaker(&self) -> bool {
-        self.own_tiebreaker().is_some()
+/// How long a claim must have been complete before the other machine's addresses may be taken: its gates are shut by the
+/// end of its lease. Where it has not said that it has one for each, the kernel takes them away later.
+pub(crate) fn claim_wait(cluster: &Cluster, other: &NodeName) -> Duration {
+    let wait = by_any_clock(cluster.config.cluster.timing.lease());
+    let claimed = cluster.members.peer(other).and_then(|peer| peer.last_heartbeat.as_ref());
+    let gated = claimed.map(|claimed| &claimed.gated);
+    let Some(record) = cluster.ledger.record() else {
+        return if claimed.is_none() { wait + stranger_is_reset_within(cluster) } else { wait };
+    };
+    let is_address = |id: &&hearth_types::ResourceId| record.spec(id).is_some_and(|spec| spec.address().is_some());
+    let open = |id: &hearth_types::ResourceId| gated.is_none_or(|gated| !names(gated, id));
+    let given = |entry: &Entry| matches!(entry, Entry::Assign { node, .. } if node == other);
+    match record.active_on(other).filter(is_address).any(open) || cluster.ledger.undecided_parts().any(given) {
+        true => wait + cluster.lifetime() + crate::lease::EXPIRES_WITHIN,
+        false => wait,
     }
+}
 
-    /// The tiebreaker by which the other one of two goes on alone, though ha.cf names none here: it counts on this node to
-    /// stop by then. Under `unfenced` this node would go on alone all the same.
-    pub(crate) fn counted_on(&self) -> Option<Named> {
-        let settings = &self.config.cluster;
-        if self.has_tiebreaker() || settings.permits.unfenced {
-            return None;
-        }
-        let other = self.only_other()?;
-        let said = self.members.peer(&other).and_then(|peer| peer.last_heartbeat.as_ref());
-        said.map_or(self.counted_before, |claimed| claimed.tiebreaker)
+/// How long a daemon that has not heard the other machine waits for that one's watchdog. Its own disk may be an older copy,
+/// by which it would start what still runs there. The gate ends only addresses.
+pub(crate) fn unheard_is_reset_within(cluster: &Cluster, other: &NodeName) -> Duration {
+    let is_unheard = cluster.members.peer(other).is_some_and(|peer| peer.last_heartbeat.is_none());
+    let has_more = |record: &Record| record.model.resources().any(|(_, spec)| spec.address().is_none());
+    match watchdog_of(cluster, other).filter(|_| is_unheard && cluster.ledger.record().is_some_and(has_more)) {
+        Some(timeout) => by_any_clock(cluster.config.cluster.timing.lease() + timeout) + crate::lease::PETS_WITHIN,
+        None => Duration::ZERO,
     }
+}
 
-    /// What people are told of a tiebreaker that only the other node names; none: both name the same.
-    pub(crate) fn note_counted_on(&self) -> Option<String> {
-        let named = match self.counted_on().filter(|_| self.ledger.record().is_some_and(|it| it.voters.len() == 2))? {
-            Named::Ping => "ping",
-            Named::Disk => "disk",
-        };
-        let other = self.only_other()?;
-        Some(format!(
-            "{other} uses `tiebreaker {named}`, which is missing in ha.cf here: this node runs its groups only while {other} \
-             hears it{}. Write the same ha.cf on both.",
-            if named == "ping" { " or the ping targets answer" } else { "" }
-        ))
-    }
+/// A node without state that has never heard the other machine does not know how that one ends what it has no right to:
+/// it may have no gate, and hang until a watchdog like the one here resets it, of whatever driver.
+fn stranger_is_reset_within(cluster: &Cluster) -> Duration {
+    let gone = cluster.lifetime() + crate::lease::EXPIRES_WITHIN;
+    let Some(device) = &cluster.config.cluster.watchdog else { return gone };
+    let timeout = u32::try_from(device.timeout.as_millis()).unwrap_or(u32::MAX);
+    gone.max(by_any_clock(hearth_types::fence::reset::reset_within(timeout)) + crate::lease::PETS_WITHIN)
+}
 
-    /// How long a claim must have been complete before the other machine's addresses may be taken: its gates are shut by the
-    /// end of its lease. Where it has not said that it has one for each, the kernel takes them away later.
-    pub(crate) fn claim_wait(&self, other: &NodeName) -> Duration {
-        let wait = by_any_clock(self.config.cluster.timing.lease());
-        let claimed = self.members.peer(other).and_then(|peer| peer.last_heartbeat.as_ref());
-        let gated = claimed.map(|claimed| &claimed.gated);
-        let Some(record) = self.ledger.record() else {
-            return if claimed.is_none() { wait + self.stranger_is_reset_within() } else { wait };
-        };
-        let is_address = |id: &&hearth_types::ResourceId| record.spec(id).is_some_and(|spec| spec.address().is_some());
-        let open = |id: &hearth_types::ResourceId| gated.is_none_or(|gated| !names(gated, id));
-        let given = |entry: &Entry| matches!(entry, Entry::Assign { node, .. } if node == other);
-        match record.active_on(other).filter(is_address).any(open) || self.ledger.undecided_parts().any(given) {
-            true => wait + self.lifetime() + crate::lease::EXPIRES_WITHIN,
-            false => wait,
-        }
-    }
+/// Within which time a hardware watchdog resets the other machine, as that stated: in its heartbeats, to this run or to one
+/// before, or else in the record. A softdog proves nothing by time (R-LEASE-7).
+pub(crate) fn watchdog_of(cluster: &Cluster, other: &NodeName) -> Option<Duration> {
+    let record = cluster.ledger.record();
+    // Before that the record cannot say that it has acted (R-WIRE-6).
+    let known = record.is_none_or(|record| record.wire_version >= hearth_cib::WATCHED_FROM);
+    let claimed = cluster.members.peer(other).filter(|_| known)?.last_heartbeat.as_ref();
+    let millis = match claimed.map(|claimed| claimed.watchdog.as_ref()) {
+        Some(stated) => stated.filter(|armed| !crate::lease::watchdog::is_software(armed))?.timeout_ms,
+        None => match cluster.ledger.peer_watchdog(other) {
+            Some(stated) => stated?,
+            None => record?.nodes.get(other)?.watchdog_ms?,
+        },
+    };
+    Some(hearth_types::fence::reset::reset_within(millis))
+}
 
-    /// How long a daemon that has not heard the other machine waits for that one's watchdog. Its own disk may be an older copy,
-    /// by which it would start what still runs there. The gate ends only addresses.
-    pub(crate) fn unheard_is_reset_within(&self, other: &NodeName) -> Duration {
-        let is_unheard = self.members.peer(other).is_some_and(|peer| peer.last_heartbeat.is_none());
-        let has_more = |record: &Record| record.model.resources().any(|(_, spec)| spec.address().is_none());
-        match self.watchdog_of(other).filter(|_| is_unheard && self.ledger.record().is_some_and(has_more)) {
-            Some(timeout) => by_any_clock(self.config.cluster.timing.lease() + timeout) + crate::lease::PETS_WITHIN,
-            None => Duration::ZERO,
-        }
+/// Writes down what the other machine's heartbeat says of its watchdog: its entry in the record may never be decided, and
+/// this node may start anew before it goes on alone.
+pub(crate) fn remember_watchdog(cluster: &mut Cluster, heartbeat: &Heartbeat) {
+    if cluster.config.cluster.tiebreaker_disk.is_none() || cluster.peer().as_ref() != Some(&heartbeat.from) {
+        return;
     }
+    let armed = heartbeat.watchdog.as_ref().filter(|armed| !crate::lease::watchdog::is_software(armed));
+    let millis = armed.map(|armed| armed.timeout_ms);
+    if millis != cluster.ledger.peer_watchdog(&heartbeat.from).flatten() {
+        cluster.ledger.set_peer_watchdog(&heartbeat.from, millis);
+    }
+}
 
-    /// A node without state that has never heard the other machine does not know how that one ends what it has no right to:
-    /// it may have no gate, and hang until a watchdog like the one here resets it, of whatever driver.
-    fn stranger_is_reset_within(&self) -> Duration {
-        let gone = self.lifetime() + crate::lease::EXPIRES_WITHIN;
-        let Some(device) = &self.config.cluster.watchdog else { return gone };
-        let timeout = u32::try_from(device.timeout.as_millis()).unwrap_or(u32::MAX);
-        gone.max(by_any_clock(hearth_types::fence::reset::reset_within(timeout)) + crate::lease::PETS_WITHIN)
-    }
-
-    /// Within which time a hardware watchdog resets the other machine, as that stated: in its heartbeats, to this run or to one
-    /// before, or else in the record. A softdog proves nothing by time (R-LEASE-7).
-    pub(crate) fn watchdog_of(&self, other: &NodeName) -> Option<Duration> {
-        let record = self.ledger.record();
-        // Before that the record cannot say that it has acted (R-WIRE-6).
-        let known = record.is_none_or(|record| record.wire_version >= hearth_cib::WATCHED_FROM);
-        let claimed = self.members.peer(other).filter(|_| known)?.last_heartbeat.as_ref();
-        let millis = match claimed.map(|claimed| claimed.watchdog.as_ref()) {
-            Some(stated) => stated.filter(|armed| !crate::lease::watchdog::is_software(armed))?.timeout_ms,
-            None => match self.ledger.peer_watchdog(other) {
-                Some(stated) => stated?,
-                None => record?.nodes.get(other)?.watchdog_ms?,
-            },
-        };
-        Some(hearth_types::fence::reset::reset_within(millis))
-    }
-
-    /// Writes down what the other machine's heartbeat says of its watchdog: its entry in the record may never be decided, and
-    /// this node may start anew before it goes on alone.
-    pub(crate) fn remember_watchdog(&mut self, heartbeat: &Heartbeat) {
-        if self.config.cluster.tiebreaker_disk.is_none() || self.peer().as_ref() != Some(&heartbeat.from) {
-            return;
-        }
-        let armed = heartbeat.watchdog.as_ref().filter(|armed| !crate::lease::watchdog::is_software(armed));
-        let millis = armed.map(|armed| armed.timeout_ms);
-        if millis != self.ledger.peer_watchdog(&heartbeat.from).flatten() {
-            self.ledger.set_peer_watchdog(&heartbeat.from, millis);
-        }
-    }
-
-    /// When the other machine's watchdog must have reset it: `timeout` after its last right to anything (section 5).
-    pub(crate) fn reset_beyond_doubt_at(&self, other: &NodeName, timeout: Duration, claimed: Timestamp) -> Timestamp {
-        let span = self.config.cluster.timing.lease() + timeout;
-        self.members.last_vouched_at(other).max(claimed) + by_any_clock(span) + crate::lease::PETS_WITHIN
-    }
+/// When the other machine's watchdog must have reset it: `timeout` after its last right to anything (section 5).
+pub(crate) fn reset_beyond_doubt_at(
+    cluster: &Cluster,
+    other: &NodeName,
+    timeout: Duration,
+    claimed: Timestamp,
+) -> Timestamp {
+    let span = cluster.config.cluster.timing.lease() + timeout;
+    cluster.members.last_vouched_at(other).max(claimed) + by_any_clock(span) + crate::lease::PETS_WITHIN
 }
 
 impl DiskClaim {

@@ -2,9 +2,11 @@
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;
+use crate::lease::participation::may_resume_alone;
 use crate::lease::rules::LeaseTerm;
 use crate::lease::{Lease, Participation};
 use crate::resources::Resources;
+use crate::resources::adoption::may_adopt_address;
 use crate::{Output, Severity};
 use hearth_cib::Model;
 use hearth_types::{ResourceId, ResourceSpec, Table, Timestamp};
@@ -12,25 +14,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Shortest kernel lifetime: the kernel counts whole seconds (R-LEASE-11).
-const LIFETIME_MIN: Duration = Duration::from_secs(1);
-
 /// Longest span between two renewals of it.
 const RENEW_MAX: Duration = Duration::from_millis(250);
 
-impl Cluster {
-    pub(crate) fn lifetime(&self) -> Duration {
-        let quarter_more = self.config.cluster.timing.lease() * 5 / 4;
-        Duration::from_secs(quarter_more.as_millis().div_ceil(1000) as u64).max(LIFETIME_MIN)
-    }
+pub(super) fn renew_period(cluster: &Cluster) -> Duration {
+    (cluster.config.cluster.timing.keepalive * 2).min(RENEW_MAX)
+}
 
-    pub(super) fn renew_period(&self) -> Duration {
-        (self.config.cluster.timing.keepalive * 2).min(RENEW_MAX)
-    }
-
-    fn tick_period(&self) -> Duration {
-        self.config.cluster.timing.keepalive.min(self.config.cluster.timing.lease() / 8)
-    }
+fn tick_period(cluster: &Cluster) -> Duration {
+    cluster.config.cluster.timing.keepalive.min(cluster.config.cluster.timing.lease() / 8)
 }
 
 impl Lease {
@@ -97,7 +89,7 @@ impl Lease {
         let first = resources.guarded.is_empty();
         let leased = self.inherited_until.is_some_and(|end| cluster.last_wake_at < end);
         let forgot = cluster.ledger.has_no_epoch();
-        if !first || !(forgot || (!leased && cluster.may_resume_alone())) {
+        if !first || !(forgot || (!leased && may_resume_alone(cluster))) {
             return Vec::new();
         }
         let left = self.inherited_specs().filter(|spec| spec.address().is_some());
@@ -134,7 +126,7 @@ impl Lease {
             let before: BTreeSet<&ResourceId> = resources.guarded.iter().map(|spec| &spec.id).collect();
             let new = unique.iter().filter(|spec| !before.contains(&spec.id));
             let adoptable: Vec<ResourceSpec> =
-                new.filter(|spec| cluster.may_adopt_address(spec, resources.probes_done)).cloned().collect();
+                new.filter(|spec| may_adopt_address(cluster, spec, resources.probes_done)).cloned().collect();
             resources.guarded.clone_from(&unique);
             fx.out.insert(0, Output::Guard { resources: unique });
             if !given_up.is_empty() {
@@ -213,15 +205,15 @@ impl Lease {
         let lease = timing.lease();
         // Done along with a beat, and with what wakes us within a quarter of its period: half the wake-ups, no later tick.
         let beats = now >= cluster.next_keepalive_at;
-        if beats || now + cluster.tick_period() / 4 >= self.next_tick_at {
-            self.next_tick_at = now + cluster.tick_period();
+        if beats || now + tick_period(cluster) / 4 >= self.next_tick_at {
+            self.next_tick_at = now + tick_period(cluster);
             self.tick_gate(now, term, self.serving(held), lease, &mut fx.out);
             if cluster.members.peers().all(|(_, peer)| !peer.is_alive()) {
                 self.served_unheard_until = self.served_until;
             }
         }
         if now + timing.keepalive / 4 >= self.next_renew_at {
-            self.next_renew_at = now + cluster.renew_period();
+            self.next_renew_at = now + renew_period(cluster);
             let resources = self.serving(held);
             if !resources.is_empty() && self.confirmed {
                 let lifetime = cluster.lifetime();

@@ -3,9 +3,9 @@
 use crate::agreement::Agreement;
 use crate::agreement::channels::OUT_OF_TURN;
 use crate::cluster::Cluster;
+use crate::cluster::address_names::named;
 use crate::effects::Effects;
 use crate::lease::Lease;
-use crate::peers::address_names::named;
 use crate::resources::Resources;
 use crate::{Carrier, Output, Severity};
 use hearth_types::{LinkId, Timestamp};

@@ -1,8 +1,8 @@
 //! Whom this node counts as dead among more than two machines, and what it states of that (R-LEASE-2).
 
 use crate::cluster::Cluster;
+use crate::cluster::vouches::Revoked;
 use crate::lease::Lease;
-use crate::peers::vouches::Revoked;
 use crate::resources::Resources;
 use hearth_types::{Index, NodeName, Timestamp};
 use hearth_wire::{Heartbeat, NodeStatus, PeerReport, Revocation, Statement};

@@ -4,10 +4,10 @@ pub(crate) mod batched;
 mod boot_note;
 pub(crate) mod disk_claim;
 pub(crate) mod fence_slot;
-mod gate;
+pub(crate) mod gate;
 pub(crate) mod heartbeat;
 pub(crate) mod judgement;
-mod participation;
+pub(crate) mod participation;
 pub(crate) mod repeater;
 pub(crate) mod reports;
 pub(crate) mod rules;
@@ -22,6 +22,7 @@ use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::lease::disk_claim::DiskClaim;
 use crate::lease::fence_slot::FenceSlot;
+use crate::lease::participation::hears_another_line;
 use crate::lease::self_reset::SelfReset;
 use crate::lease::watchdog::Watchdog;
 use crate::resources::Resources;
@@ -273,7 +274,7 @@ impl Lease {
         let timing = cluster.config.cluster.timing;
         let lease = timing.lease();
         let listened = self.suspended.is_some_and(|suspension| now.since(suspension.since) >= timing.deadtime);
-        if listened && !cluster.hears_another_line() {
+        if listened && !hears_another_line(cluster) {
             self.doubts = cluster.any_refused_words(now).is_some();
             self.resume(cluster, fx, now, "no other node was heard for deadtime");
         }
@@ -320,5 +321,11 @@ impl Lease {
         }
         let dark = self.withdraw_dark(cluster, fx, now, &held);
         (held, dark)
+    }
+
+    /// Whether anything runs here that could write to a disk, or may, by what the daemon before has left.
+    pub(crate) fn may_write(&self, resources: &Resources) -> bool {
+        let left = self.inherited.iter().filter(|_| !resources.probes_done);
+        self.started.iter().chain(left).any(|started| started.spec.address().is_none())
     }
 }

@@ -33,22 +33,20 @@ pub(super) struct Suspension {
     number: MessageNumber,
 }
 
-impl Cluster {
-    /// Whether a peer is heard whose epoch does not lead to ours, or whose run has not said yet where it stands: who goes on
-    /// is settled first, or two would serve.
-    pub(super) fn hears_another_line(&self) -> bool {
-        let mut heard = self.members.peers().map(|(_, peer)| peer).filter(|peer| peer.is_heard());
-        heard.any(|peer| {
-            let said = peer.last_heartbeat.as_ref().filter(|claimed| Some(claimed.incarnation) == peer.incarnation);
-            let relation = said.map(|claimed| self.ledger.relation(claimed.epoch.as_ref(), &claimed.lineage));
-            matches!(relation, None | Some(Relation::Ahead | Relation::Rival))
-        })
-    }
+/// Whether a peer is heard whose epoch does not lead to ours, or whose run has not said yet where it stands: who goes on
+/// is settled first, or two would serve.
+pub(super) fn hears_another_line(cluster: &Cluster) -> bool {
+    let mut heard = cluster.members.peers().map(|(_, peer)| peer).filter(|peer| peer.is_heard());
+    heard.any(|peer| {
+        let said = peer.last_heartbeat.as_ref().filter(|claimed| Some(claimed.incarnation) == peer.incarnation);
+        let relation = said.map(|claimed| cluster.ledger.relation(claimed.epoch.as_ref(), &claimed.lineage));
+        matches!(relation, None | Some(Relation::Ahead | Relation::Rival))
+    })
+}
 
-    /// A sole voter that, as it persisted, has not heard the other machine since it went on alone (R-MEM-8).
-    pub(crate) fn may_resume_alone(&self) -> bool {
-        self.ledger.is_sole() && !self.ledger.has_heard_peer()
-    }
+/// A sole voter that, as it persisted, has not heard the other machine since it went on alone (R-MEM-8).
+pub(crate) fn may_resume_alone(cluster: &Cluster) -> bool {
+    cluster.ledger.is_sole() && !cluster.ledger.has_heard_peer()
 }
 
 impl Lease {
@@ -146,5 +144,11 @@ impl Lease {
         let number = cluster.members.next_message(now);
         self.suspended = Some(Suspension { since: now, number });
         fx.beat_now = true;
+    }
+
+    /// The longest that the other side can have gone on without us: since it was last known to be with us, and as long as
+    /// this run lasts if it never was.
+    pub(crate) fn split_bound(&self, cluster: &Cluster, now: Timestamp) -> Duration {
+        now.since(self.last_together.unwrap_or(cluster.members.started_at()))
     }
 }

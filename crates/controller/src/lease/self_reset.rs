@@ -8,7 +8,6 @@ use crate::effects::Effects;
 use crate::lease::Lease;
 use crate::resources::Resources;
 use crate::{Output, Severity};
-use hearth_executor::LocalState;
 use hearth_types::{ResourceId, Timestamp};
 use hearth_wire::NodeStatus;
 use serde::{Deserialize, Serialize};
@@ -134,12 +133,6 @@ impl SelfReset {
             fx.events.note(now, severity, name, cluster.local.clone(), text);
         }
         self.able = Some(able);
-    }
-}
-
-impl Resources {
-    fn everything_held_is_known(&self) -> bool {
-        self.executor.held().iter().all(|id| self.executor.local_state(id) != LocalState::Unknown)
     }
 }
 

@@ -2,8 +2,9 @@
 
 use crate::agreement::message::PeerMessage;
 use crate::dc::node_loss::{judge_losses, shrink_voters};
-use crate::dc::propose_admissions;
+use crate::dc::{let_leavers_go, propose_admissions, propose_configuration, propose_graph};
 use crate::epoch::refused::propose_refused;
+use crate::epoch::voters::tell_learners;
 use crate::fencing::failed_stop::is_led_by_unstopped;
 use crate::node::Node;
 use crate::{Output, Severity};
@@ -58,7 +59,7 @@ impl Node {
             }
         }
         if let Some(first) = first {
-            self.cluster.tell_learners(first);
+            tell_learners(&mut self.cluster, first);
         }
         if changed {
             self.fx.record_changed = true;
@@ -124,16 +125,16 @@ impl Node {
             self.cluster.wire_versions.next_since = None;
             return;
         }
-        self.cluster.propose_configuration(&mut self.fx, now);
+        propose_configuration(&mut self.cluster, &mut self.fx, now);
         propose_admissions(&mut self.cluster, &self.fencing, &self.epoch, &mut self.fx, now);
         judge_losses(&mut self.cluster, &self.requests, &self.lease, &mut self.fencing, &self.epoch, &mut self.fx, now);
         propose_refused(&mut self.cluster, &self.epoch);
         self.epoch.propose_strangers(&mut self.cluster, &mut self.fx, now);
         self.cluster.propose_wire(now);
-        self.cluster.propose_graph();
+        propose_graph(&mut self.cluster);
         self.dc.propose_standings(&mut self.cluster, now);
         self.dc.propose_aged(&mut self.cluster, now);
-        self.cluster.let_leavers_go();
+        let_leavers_go(&mut self.cluster);
         shrink_voters(&mut self.cluster, &self.lease, now);
         self.epoch.invite(&mut self.cluster, &self.lease, now);
         self.dc.propose_plan(&mut self.cluster, &mut self.requests, &mut self.fencing, &mut self.fx);

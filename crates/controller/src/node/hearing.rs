@@ -1,9 +1,11 @@
 //! What peers say, and the wire: who hears it first, and who then.
 
+use crate::agreement::channels::is_unheard;
 use crate::agreement::message::PeerMessage;
+use crate::cluster::heartbeat::says_the_same;
 use crate::lease::Participation;
+use crate::lease::disk_claim::remember_watchdog;
 use crate::node::Node;
-use crate::peers::heartbeat::says_the_same;
 use crate::{Output, Severity};
 use hearth_ledger::{LedgerMessage, Relation};
 use hearth_types::{LinkId, NodeName, ResourceId, Timestamp};
@@ -82,7 +84,7 @@ impl Node {
             return news;
         }
         if before.as_ref().is_none_or(|before| before.watchdog != heartbeat.watchdog) {
-            self.cluster.remember_watchdog(heartbeat);
+            remember_watchdog(&mut self.cluster, heartbeat);
         }
         if heartbeat.answer_now {
             self.fx.beat_now = true;
@@ -139,7 +141,8 @@ impl Node {
     }
 
     fn take_message(&mut self, now: Timestamp, from: &NodeName, message: PeerMessage) {
-        if (self.cluster.hears_half(from) && !message.is_of_every_version()) || self.cluster.is_unheard(from, &message)
+        if (self.cluster.hears_half(from) && !message.is_of_every_version())
+            || is_unheard(&self.cluster, from, &message)
         {
             return;
         }

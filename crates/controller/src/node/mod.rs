@@ -7,17 +7,20 @@ mod running;
 
 use crate::admin::change_nodes::NodeChanges;
 use crate::admin::rewrite::Rewriting;
+use crate::admin::shutdown::shutdown_deadline;
 use crate::agreement::Agreement;
+use crate::agreement::election::ledger_period;
+use crate::alerts::{send_alerts, take_alert};
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::Effects;
 use crate::epoch::{EpochState, Turn};
 use crate::fencing::Fencing;
-use crate::idle::Idle;
+use crate::idle::{Idle, is_at_rest, keeps_its_rights};
 use crate::lease::Lease;
+use crate::report::view::View;
 use crate::requests::Requests;
 use crate::resources::Resources;
-use crate::view::View;
 use crate::{Input, Output, TimerKind};
 use hearth_executor::ExecutorInput;
 use hearth_types::Timestamp;
@@ -185,7 +188,7 @@ impl Node {
             }
             Input::FenceTimeouts(advised) => self.cluster.config.cluster.fencing.advised = advised,
             Input::WallClock { boot_ms } => self.cluster.boot_wall_ms = Some(boot_ms),
-            Input::AlertFinished { id, result, took } => self.fx.take_alert(now, id, result, took),
+            Input::AlertFinished { id, result, took } => take_alert(&mut self.fx, now, id, result, took),
             Input::WireAnswered { resource, hardware } => {
                 self.heed_answer(now, &resource, &hardware);
                 let (epoch, mut turn) = self.epoch_turn(now);
@@ -265,7 +268,7 @@ impl Node {
             self.decide(now);
         }
         self.say_all(now, rests);
-        self.idle.found = if rests { self.idle.found } else { self.view().is_at_rest() };
+        self.idle.found = if rests { self.idle.found } else { is_at_rest(&self.view()) };
     }
 
     /// A beat of which nothing follows but itself. True if the ledger's clock brought something: then all of it is judged.
@@ -273,7 +276,7 @@ impl Node {
         self.renew_lease(now);
         let leads = (self.cluster.ledger.leader(), self.cluster.ledger.dc());
         if now >= self.agreement.next_ledger_at {
-            self.agreement.next_ledger_at = now + self.cluster.ledger_period();
+            self.agreement.next_ledger_at = now + ledger_period(&self.cluster);
             self.cluster.ledger.tick();
             self.cluster.keep_marks();
             if leads != (self.cluster.ledger.leader(), self.cluster.ledger.dc()) {
@@ -282,14 +285,14 @@ impl Node {
             }
         }
         let moved = self.drain_ledger(now);
-        if !moved && !self.fx.record_changed && self.view().keeps_its_rights(now) {
+        if !moved && !self.fx.record_changed && keeps_its_rights(&self.view(), now) {
             self.run_executor(now);
         }
         let stirred = moved
             || self.cluster.ledger.has_output()
             || self.cluster.ledger.has_undecided()
             || leads != (self.cluster.ledger.leader(), self.cluster.ledger.dc())
-            || !self.view().keeps_its_rights(now)
+            || !keeps_its_rights(&self.view(), now)
             || self.fx.record_changed
             || self.fx.beat_now
             || self.resources.guard_dirty
@@ -333,7 +336,7 @@ impl Node {
         }
         self.dc.spare_the_last(&mut self.cluster, &self.lease, &mut self.fx, now);
         if now >= self.agreement.next_ledger_at {
-            self.agreement.next_ledger_at = now + self.cluster.ledger_period();
+            self.agreement.next_ledger_at = now + ledger_period(&self.cluster);
             self.cluster.ledger.tick();
             self.cluster.keep_marks();
             self.give_way(now);
@@ -401,7 +404,7 @@ impl Node {
         self.lease.write_volatile(&self.cluster, &self.resources, &mut self.fx, self.fencing.right.noted());
         if !rests || !self.idle.found {
             self.fencing.order_fences(&self.cluster, &self.resources, &mut self.lease, &mut self.fx, now);
-            self.fx.send_alerts(&self.cluster, now, self.epoch.waits_for());
+            send_alerts(&mut self.fx, &self.cluster, now, self.epoch.waits_for());
         }
         for event in self.fx.events.take_fresh() {
             self.fx.out.push(Output::Event(event));
@@ -432,7 +435,7 @@ impl Node {
         soonest.judges(self.fx.alerts.next_deadline(self.cluster.last_wake_at), TimerKind::Operation);
         soonest.judges(self.node_changes.list_deadline(&self.cluster), TimerKind::Operation);
         soonest.judges(self.rewriting.rewrite_deadline(&self.cluster), TimerKind::Operation);
-        soonest.judges(self.cluster.shutdown_deadline(), TimerKind::Operation);
+        soonest.judges(shutdown_deadline(&self.cluster), TimerKind::Operation);
         soonest.judges(self.lease.self_reset.self_fence_deadline(&self.cluster), TimerKind::Operation);
         soonest.judges(self.cluster.disk_deadline(), TimerKind::Ledger);
         soonest.judges(self.dc.failure_deadline(&self.cluster), TimerKind::Operation);

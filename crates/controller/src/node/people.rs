@@ -1,11 +1,21 @@
 //! What people order: each order goes to the part that knows about it, and what it comes to is decided and answered.
 
 use crate::Severity;
-use crate::admin::change_nodes::addition;
-use crate::admin::{KNOWN_WITHIN, Moves, changeable, maintenance};
+use crate::admin::change_nodes::{addition, is_listed_already};
+use crate::admin::maintenance::maintaining;
+use crate::admin::move_groups::to_move;
+use crate::admin::overrides::{overriding, resource_command, standby_command};
+use crate::admin::release::releasing;
+use crate::admin::rewrite::leaves_resources_to_dc;
+use crate::admin::{
+    KNOWN_WITHIN, Moves, changeable, chosen, clearing, failing_back, maintenance, moving, refused_as_witness,
+    subject_named,
+};
+use crate::alerts::{announce_drill, order_trial};
+use crate::cluster::node_list::{founders, member_params};
 use crate::effects::refused;
+use crate::fencing::commands::other_that_is_silent;
 use crate::node::Node;
-use crate::peers::node_list::{founders, member_params};
 use crate::requests::{Early, Wish};
 use crate::resources::node_attributes;
 use hearth_config::{Config, ListChange};
@@ -27,11 +37,11 @@ impl Node {
             Request::Takeover { which, wait } => self.order_handover(now, token, (which, true, wait), &by),
             Request::Failback { wait } => {
                 let wish = changeable(&self.cluster, &self.lease, &self.epoch)
-                    .and_then(|record| self.requests.failing_back(&self.cluster, &self.dc, record, wait, &by));
+                    .and_then(|record| failing_back(&mut self.requests, &self.cluster, &self.dc, record, wait, &by));
                 self.order(now, token, wish);
             }
             Request::Timeline { last, subject, follow } => {
-                let subject = subject.map(|name| self.cluster.subject_named(&self.fx, name));
+                let subject = subject.map(|name| subject_named(&self.cluster, &self.fx, name));
                 let events = self.fx.events.select(subject.as_deref(), last);
                 let events = events.iter().map(Into::into).collect();
                 let dropped = self.fx.events.dropped();
@@ -75,30 +85,32 @@ impl Node {
                 self.order_list(now, token, Ok(change), &by);
             }
             Request::ConfirmOff { node } => self.order_off(now, (token, true), &node, &by),
-            Request::AlertTest => self.fx.order_trial(&self.cluster, now, token, &by),
+            Request::AlertTest => order_trial(&mut self.fx, &self.cluster, now, token, &by),
             Request::Maintenance { on, name, since, since_ms } => {
                 let asked = maintenance::Asked { begins: on, name, since, since_ms };
                 let record = changeable(&self.cluster, &self.lease, &self.epoch);
-                let wish = self.requests.maintaining(&self.cluster, record, asked, &by);
+                let wish = maintaining(&mut self.requests, &self.cluster, record, asked, &by);
                 self.order(now, token, wish);
             }
             Request::NodeStandby { node, on, force, wait } => {
                 let command = changeable(&self.cluster, &self.lease, &self.epoch)
-                    .and_then(|record| self.cluster.standby_command(record, node.as_deref(), on, force));
-                let wish = command.and_then(|command| self.requests.overriding(&self.cluster, command, wait, &by));
+                    .and_then(|record| standby_command(&self.cluster, record, node.as_deref(), on, force));
+                let wish =
+                    command.and_then(|command| overriding(&mut self.requests, &self.cluster, command, wait, &by));
                 self.order(now, token, wish);
             }
             Request::Resource { action, name, wait } => {
                 let command = changeable(&self.cluster, &self.lease, &self.epoch)
-                    .and_then(|record| self.cluster.resource_command(record, action, &name));
-                let wish = command.and_then(|command| self.requests.overriding(&self.cluster, command, wait, &by));
+                    .and_then(|record| resource_command(&self.cluster, record, action, &name));
+                let wish =
+                    command.and_then(|command| overriding(&mut self.requests, &self.cluster, command, wait, &by));
                 self.order(now, token, wish);
             }
             Request::Rewrite { before, text } => self.order_rewrite(now, token, (before, text, by)),
             Request::Move { name, from, to, wait } => {
                 self.order_move_of(now, token, (name, from, to, wait), &by);
             }
-            Request::Drill { text } => self.fx.announce_drill(&self.cluster, now, token, &text, &by),
+            Request::Drill { text } => announce_drill(&mut self.fx, &self.cluster, now, token, &text, &by),
             Request::AsDrill { order } => self.take_request(now, token, *order, format!("{by} as a drill")),
             Request::Stop => {
                 self.cluster.begin_shutdown(&mut self.fx, now, format!("hearth stop by {by}"), Some(token))
@@ -119,12 +131,12 @@ impl Node {
     /// Groups of this node to the peer (standby), or of the peer to this node (takeover).
     fn order_handover(&mut self, now: Timestamp, token: u64, (which, takeover, wait): (Which, bool, bool), by: &str) {
         let groups = changeable(&self.cluster, &self.lease, &self.epoch)
-            .and_then(|record| self.cluster.chosen(record, &which, !takeover));
+            .and_then(|record| chosen(&self.cluster, record, &which, !takeover));
         let groups = match groups {
             Ok(groups) => groups,
             Err(answer) => return self.fx.reply(token, answer, false),
         };
-        if takeover && !groups.is_empty() && self.cluster.refused_as_witness().is_some() {
+        if takeover && !groups.is_empty() && refused_as_witness(&self.cluster).is_some() {
             let early = Early { token, which, wait, by: by.to_owned(), until: now + KNOWN_WITHIN };
             return self.requests.early.push(early);
         }
@@ -133,7 +145,7 @@ impl Node {
             true => (Moves { groups, to: local, away_from: None }, format!("takeover by {by}")),
             false => (Moves { groups, to: None, away_from: local }, format!("standby by {by}")),
         };
-        let wish = self.requests.moving(&self.cluster, &self.dc, moves, by, wait);
+        let wish = moving(&mut self.requests, &self.cluster, &self.dc, moves, by, wait);
         self.order(now, token, wish);
     }
 
@@ -145,15 +157,16 @@ impl Node {
         by: &str,
     ) {
         let moves = changeable(&self.cluster, &self.lease, &self.epoch)
-            .and_then(|record| self.cluster.to_move(record, name.as_deref(), from.as_deref(), to));
-        let wish =
-            moves.and_then(|moves| self.requests.moving(&self.cluster, &self.dc, moves, format!("move by {by}"), wait));
+            .and_then(|record| to_move(&self.cluster, record, name.as_deref(), from.as_deref(), to));
+        let wish = moves.and_then(|moves| {
+            moving(&mut self.requests, &self.cluster, &self.dc, moves, format!("move by {by}"), wait)
+        });
         self.order(now, token, wish);
     }
 
     fn order_clear(&mut self, now: Timestamp, token: u64, subject: Option<&str>, by: &str) {
         let wish = changeable(&self.cluster, &self.lease, &self.epoch)
-            .and_then(|record| self.requests.clearing(&self.cluster, record, subject));
+            .and_then(|record| clearing(&mut self.requests, &self.cluster, record, subject));
         let what = subject.map(|name| format!(" {name}")).unwrap_or_default();
         self.order(now, token, wish.map(|wish| wish.told("record", &format!("clear{what} by {by}"))));
     }
@@ -165,14 +178,14 @@ impl Node {
             return self.order_clear(now, token, Some(name), by);
         }
         let wish = changeable(&self.cluster, &self.lease, &self.epoch)
-            .and_then(|_| self.requests.releasing(&self.cluster, &self.dc.flaps, now, node, by));
+            .and_then(|_| releasing(&mut self.requests, &self.cluster, &self.dc.flaps, now, node, by));
         self.order(now, token, wish);
     }
 
     /// `hearth fence NODE`, or `hearth node confirm-off NODE` if it `is_off`.
     fn order_off(&mut self, now: Timestamp, (token, is_off): (u64, bool), name: &str, by: &str) {
         let (cluster, fx) = (&self.cluster, &mut self.fx);
-        let silent = || self.lease.other_that_is_silent(cluster, now, name);
+        let silent = || other_that_is_silent(&self.lease, cluster, now, name);
         let node = match cluster.refused_by_disk().map_or_else(silent, Err) {
             Ok(node) => node,
             Err(answer) => return fx.reply(token, answer, false),
@@ -194,7 +207,7 @@ impl Node {
 
     /// `hearth node add` and `hearth node remove`.
     fn order_list(&mut self, now: Timestamp, token: u64, change: Result<ListChange, String>, by: &str) {
-        if let Some(answer) = change.as_ref().ok().and_then(|change| self.cluster.is_listed_already(change)) {
+        if let Some(answer) = change.as_ref().ok().and_then(|change| is_listed_already(&self.cluster, change)) {
             return self.fx.reply(token, answer, false);
         }
         let record = changeable(&self.cluster, &self.lease, &self.epoch);
@@ -218,7 +231,7 @@ impl Node {
     /// Answers what has come to its end, and everybody who watches.
     pub(super) fn answer_orders(&mut self, now: Timestamp) {
         for early in std::mem::take(&mut self.requests.early) {
-            match self.cluster.refused_as_witness() {
+            match refused_as_witness(&self.cluster) {
                 None => self.order_handover(now, early.token, (early.which, true, early.wait), &early.by),
                 Some(answer) if now >= early.until => self.fx.reply(early.token, answer, false),
                 Some(_) => self.requests.early.push(early),
@@ -266,7 +279,7 @@ impl Node {
         let record_differs = self.cluster.ledger.record().is_some_and(|record| record.digest != self.cluster.digest.1);
         // The first files are the DC's matter: they also say who the nodes are.
         let is_first = self.cluster.record().is_some_and(|record| record.node_order.is_empty());
-        if (resources_differ || record_differs) && !is_first && !self.cluster.leaves_resources_to_dc() {
+        if (resources_differ || record_differs) && !is_first && !leaves_resources_to_dc(&self.cluster) {
             let entry = self.cluster.own_configuration();
             if !self.agreement.submit(&mut self.cluster, vec![entry]) {
                 let text = "There is no quorum now: the new resources are applied when there is.".to_owned();

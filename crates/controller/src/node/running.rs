@@ -1,6 +1,10 @@
 //! What runs here: the executor is told what it has to know, and its orders are carried out.
 
+use crate::admin::shutdown::{ask_to_leave, end_shutdown, tell_partner};
+use crate::epoch::give_way::{could_go_on, makes_room, say_that_nothing_runs};
 use crate::node::Node;
+use crate::resources::adoption::advance_adoption;
+use crate::resources::{executor_policy, note_executor};
 use crate::{Output, Severity};
 use hearth_cib::{Entry, ReportKind};
 use hearth_executor::{AddressChange, ExecutorInput, ExecutorOutput, Rights};
@@ -24,7 +28,7 @@ impl Node {
     /// What the daemon before us had started, and how to act: told once, before the first record.
     pub(crate) fn brief_executor(&mut self, now: Timestamp) {
         let adoptable = self.lease.inherited.clone();
-        let policy = self.cluster.executor_policy();
+        let policy = executor_policy(&self.cluster);
         self.tell(now, ExecutorInput::Policy(policy));
         self.tell(now, ExecutorInput::Failing(self.cluster.failing()));
         self.tell(now, ExecutorInput::Started { adoptable });
@@ -69,7 +73,7 @@ impl Node {
             }
         }
         if !self.fx.record_changed {
-            self.agreement.advance_adoption(&mut self.cluster, &mut self.fx, self.lease.term.holds(now));
+            advance_adoption(&mut self.agreement, &mut self.cluster, &mut self.fx, self.lease.term.holds(now));
         }
         if let Some(context) = self.resources.new_context(&self.cluster, awaits_files) {
             self.tell(now, context);
@@ -153,7 +157,7 @@ impl Node {
                 self.resources.tell_copies(&self.cluster, now, resource, action, is_done);
             }
             ExecutorOutput::Waiting { resource, reason } => self.resources.waits(resource, reason),
-            ExecutorOutput::Note(note) => self.fx.note_executor(&self.cluster, now, note),
+            ExecutorOutput::Note(note) => note_executor(&mut self.fx, &self.cluster, now, note),
             ExecutorOutput::CancelOp(id) => self.fx.out.push(Output::CancelOp(id)),
             ExecutorOutput::Shut(resources) => self.fx.out.push(Output::GateShut { resources }),
         }
@@ -182,14 +186,14 @@ impl Node {
     /// Brings an orderly stop further.
     pub(super) fn go_on_with_shutdown(&mut self, now: Timestamp) {
         let Some(mut shutdown) = self.cluster.shutdown.clone().filter(|shutdown| !shutdown.halted) else { return };
-        let leaving = self.agreement.ask_to_leave(&self.cluster, now, &mut shutdown);
+        let leaving = ask_to_leave(&mut self.agreement, &self.cluster, now, &mut shutdown);
         if !leaving.follows_plan {
             // Nobody is there to take it, or it has been taken: what is left here is stopped.
             self.tell(now, ExecutorInput::StopEverything);
-            self.agreement.tell_partner(&self.cluster, now, &mut shutdown);
+            tell_partner(&mut self.agreement, &self.cluster, now, &mut shutdown);
         }
         let (cluster, fx) = (&mut self.cluster, &mut self.fx);
-        self.lease.end_shutdown(cluster, &self.resources, fx, now, &leaving, &mut shutdown);
+        end_shutdown(&mut self.lease, cluster, &self.resources, fx, now, &leaving, &mut shutdown);
         self.cluster.shutdown = Some(shutdown);
     }
 
@@ -199,12 +203,12 @@ impl Node {
             return;
         }
         let Some(peer) = self.cluster.peer() else { return };
-        if !self.cluster.ledger.takes_part() || !self.cluster.could_go_on(&peer) {
+        if !self.cluster.ledger.takes_part() || !could_go_on(&self.cluster, &peer) {
             let (epoch, mut turn) = self.epoch_turn(now);
             return epoch.say_idle(&mut turn, &peer);
         }
         if self.resources.executor.holds_anything() {
-            if self.resources.makes_room(&self.cluster, &mut self.fx, now, &peer) {
+            if makes_room(&self.resources, &self.cluster, &mut self.fx, now, &peer) {
                 self.tell(now, ExecutorInput::StopEverything);
             }
             return;
@@ -216,6 +220,6 @@ impl Node {
         self.fencing.give_up_right(&mut self.fx);
         self.fx.volatile_dirty = true;
         self.lease.write_volatile(&self.cluster, &self.resources, &mut self.fx, self.fencing.right.noted());
-        self.agreement.say_that_nothing_runs(&self.cluster, &peer, self.cluster.ledger.epoch().cloned());
+        say_that_nothing_runs(&mut self.agreement, &self.cluster, &peer, self.cluster.ledger.epoch().cloned());
     }
 }

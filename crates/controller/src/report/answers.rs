@@ -3,7 +3,7 @@
 use crate::Output;
 use crate::effects::refused;
 use crate::later::{Later, is_large};
-use crate::view::View;
+use crate::report::view::View;
 use hearth_cib::Record;
 use hearth_control::Reply;
 use hearth_scheduler::Alive;

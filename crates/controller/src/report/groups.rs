@@ -3,8 +3,12 @@
 use crate::admin::maintenance;
 use crate::cluster::Cluster;
 use crate::fencing::Fencing;
+use crate::report::health::assess_health;
+use crate::report::is_silent;
+use crate::report::summary::out_of_reach;
+use crate::report::view::View;
+use crate::requests::names::find;
 use crate::resources::Resources;
-use crate::view::View;
 use hearth_cib::{Assignment, MemberState, Record, ResourceState};
 use hearth_control::{GroupView, Reply, ResourceView, Why, WhyNode};
 use hearth_executor::LocalState;
@@ -24,102 +28,104 @@ impl Told {
     }
 }
 
-impl Fencing {
-    /// Why a group does not run, and what is done about it, or what somebody can do.
-    fn with_way_out(&self, cluster: &Cluster, record: &Record, group: &GroupSpec, state: &str, why: Told) -> String {
-        self.group_waits_for_fence(cluster, record, group).unwrap_or_else(|| with_hands(record, group, state, why))
+/// Why a group does not run, and what is done about it, or what somebody can do.
+fn with_way_out(
+    fencing: &Fencing,
+    cluster: &Cluster,
+    record: &Record,
+    group: &GroupSpec,
+    state: &str,
+    why: Told,
+) -> String {
+    fencing.group_waits_for_fence(cluster, record, group).unwrap_or_else(|| with_hands(record, group, state, why))
+}
+
+pub(crate) fn groups_started(resources: &Resources, cluster: &Cluster) -> bool {
+    let state = |record: &Record, group: &GroupSpec| group_state(resources, cluster, record, group, None) == "started";
+    cluster.ledger.record().is_none_or(|record| record.model.groups.iter().all(|group| state(record, group)))
+}
+
+/// Returns the state of a group. Members that are stopped on purpose do not count, unless all of them are.
+fn group_state(
+    resources: &Resources,
+    cluster: &Cluster,
+    record: &Record,
+    group: &GroupSpec,
+    placement: Option<&Placement>,
+) -> &'static str {
+    let mut states: Vec<&str> =
+        group.resources.iter().map(|it| resource_state(resources, cluster, record, it).0).collect();
+    if let Some(Demand::Members(members)) = placement.map(|it| it.demand).filter(|_| !states.contains(&"blocked")) {
+        states.truncate(members);
+    }
+    let assigned = record.assignments.contains_key(&group.id);
+    // What a lost machine ran is not known to run, and nobody else may start it yet (R-TAKE-2, R-TAKE-3).
+    let holder = record.assignments.get(&group.id).and_then(|it| record.nodes.get(&it.node));
+    let holder_lost = holder.is_some_and(|node| node.member == MemberState::Lost)
+        || record.assignments.get(&group.id).is_some_and(|it| is_silent(cluster, &it.node));
+    let kept_by_lost = !assigned && group.resources.iter().any(|it| record.waits_for_lost(it).is_some());
+    if states.contains(&"blocked") || (holder_lost && states.contains(&"unknown")) || kept_by_lost {
+        "blocked"
+    } else if assigned && states.iter().all(|state| *state == "started") {
+        "started"
+    } else if states.contains(&"failed") {
+        "failed"
+    } else if assigned && !states.contains(&"stopped") {
+        "starting"
+    } else if assigned || states.iter().all(|state| *state == "stopped") {
+        "stopped"
+    } else {
+        "stopping"
     }
 }
 
-impl Resources {
-    pub(crate) fn groups_started(&self, cluster: &Cluster) -> bool {
-        let state = |record: &Record, group: &GroupSpec| self.group_state(cluster, record, group, None) == "started";
-        cluster.ledger.record().is_none_or(|record| record.model.groups.iter().all(|group| state(record, group)))
-    }
-
-    /// Returns the state of a group. Members that are stopped on purpose do not count, unless all of them are.
-    fn group_state(
-        &self,
-        cluster: &Cluster,
-        record: &Record,
-        group: &GroupSpec,
-        placement: Option<&Placement>,
-    ) -> &'static str {
-        let mut states: Vec<&str> =
-            group.resources.iter().map(|it| self.resource_state(cluster, record, it).0).collect();
-        if let Some(Demand::Members(members)) = placement.map(|it| it.demand).filter(|_| !states.contains(&"blocked")) {
-            states.truncate(members);
-        }
-        let assigned = record.assignments.contains_key(&group.id);
-        // What a lost machine ran is not known to run, and nobody else may start it yet (R-TAKE-2, R-TAKE-3).
-        let holder = record.assignments.get(&group.id).and_then(|it| record.nodes.get(&it.node));
-        let holder_lost = holder.is_some_and(|node| node.member == MemberState::Lost)
-            || record.assignments.get(&group.id).is_some_and(|it| cluster.is_silent(&it.node));
-        let kept_by_lost = !assigned && group.resources.iter().any(|it| record.waits_for_lost(it).is_some());
-        if states.contains(&"blocked") || (holder_lost && states.contains(&"unknown")) || kept_by_lost {
-            "blocked"
-        } else if assigned && states.iter().all(|state| *state == "started") {
-            "started"
-        } else if states.contains(&"failed") {
-            "failed"
-        } else if assigned && !states.contains(&"stopped") {
-            "starting"
-        } else if assigned || states.iter().all(|state| *state == "stopped") {
-            "stopped"
-        } else {
-            "stopping"
-        }
-    }
-
-    /// State of a resource and the node that it concerns.
-    fn resource_state(
-        &self,
-        cluster: &Cluster,
-        record: &Record,
-        spec: &ResourceSpec,
-    ) -> (&'static str, Option<NodeName>) {
-        let group = record.model.resource(&spec.id).map(|(group, _)| &group.id);
-        let assigned = group.and_then(|group| record.assignments.get(group)).map(|assignment| assignment.node.clone());
-        let active: Vec<&NodeName> = record.active_nodes(&spec.id).collect();
-        let has_failed =
-            |node: &NodeName| active.is_empty() && record.failure_count(&spec.id, node, OpAction::Start) > 0;
-        let wanted = assigned.filter(|node| !record.is_excluded(&spec.id) || has_failed(node));
-        let node = wanted.clone().or_else(|| active.first().map(|node| (*node).clone()));
-        let Some(node) = node else { return ("stopped", None) };
-        let reported = record.states.get(&(spec.id.clone(), node.clone()));
-        // Its start failed there and was cleaned up: nobody starts it again before that is cleared (R-TAKE-8).
-        let failures = record.failure_count(&spec.id, &node, OpAction::Start);
-        let given_up = failures > 0 && record.flag(&spec.id, &node).is_none();
-        let will_start = wanted.is_some() && cluster.graph().management(spec) == hearth_graph::Management::Managed;
-        if node == cluster.local && !cluster.ledger.has_no_epoch() {
-            let state = match self.executor.state_for_people(&spec.id) {
-                LocalState::Unknown => "unknown",
-                LocalState::Stopped if wanted.is_some() && given_up => "failed",
-                LocalState::Stopped if will_start => "starting",
-                LocalState::Stopped => "stopped",
-                LocalState::Starting => "starting",
-                LocalState::Started => "started",
-                LocalState::Stopping => "stopping",
-                LocalState::Failed => "failed",
-                LocalState::Blocked => "blocked",
-            };
-            return (state, Some(node));
-        }
-        let lost = record.nodes.get(&node).is_some_and(|it| it.member == MemberState::Lost);
-        let state = match reported {
-            Some(_) | None if (lost || cluster.is_silent(&node)) && active.contains(&&node) => "unknown",
-            Some(ResourceState::Started) if wanted.is_some() => "started",
-            Some(ResourceState::Stale) if wanted.is_some() => "starting",
-            Some(ResourceState::Started | ResourceState::Stale) => "stopping",
-            Some(ResourceState::Failed) => "failed",
-            Some(ResourceState::Blocked) => "blocked",
-            Some(ResourceState::Unknown) => "unknown",
-            Some(ResourceState::Stopped) | None if wanted.is_some() && given_up => "failed",
-            Some(ResourceState::Stopped) | None if will_start => "starting",
-            Some(ResourceState::Stopped) | None => "stopped",
+/// State of a resource and the node that it concerns.
+fn resource_state(
+    resources: &Resources,
+    cluster: &Cluster,
+    record: &Record,
+    spec: &ResourceSpec,
+) -> (&'static str, Option<NodeName>) {
+    let group = record.model.resource(&spec.id).map(|(group, _)| &group.id);
+    let assigned = group.and_then(|group| record.assignments.get(group)).map(|assignment| assignment.node.clone());
+    let active: Vec<&NodeName> = record.active_nodes(&spec.id).collect();
+    let has_failed = |node: &NodeName| active.is_empty() && record.failure_count(&spec.id, node, OpAction::Start) > 0;
+    let wanted = assigned.filter(|node| !record.is_excluded(&spec.id) || has_failed(node));
+    let node = wanted.clone().or_else(|| active.first().map(|node| (*node).clone()));
+    let Some(node) = node else { return ("stopped", None) };
+    let reported = record.states.get(&(spec.id.clone(), node.clone()));
+    // Its start failed there and was cleaned up: nobody starts it again before that is cleared (R-TAKE-8).
+    let failures = record.failure_count(&spec.id, &node, OpAction::Start);
+    let given_up = failures > 0 && record.flag(&spec.id, &node).is_none();
+    let will_start = wanted.is_some() && cluster.graph().management(spec) == hearth_graph::Management::Managed;
+    if node == cluster.local && !cluster.ledger.has_no_epoch() {
+        let state = match resources.executor.state_for_people(&spec.id) {
+            LocalState::Unknown => "unknown",
+            LocalState::Stopped if wanted.is_some() && given_up => "failed",
+            LocalState::Stopped if will_start => "starting",
+            LocalState::Stopped => "stopped",
+            LocalState::Starting => "starting",
+            LocalState::Started => "started",
+            LocalState::Stopping => "stopping",
+            LocalState::Failed => "failed",
+            LocalState::Blocked => "blocked",
         };
-        (state, Some(node))
+        return (state, Some(node));
     }
+    let lost = record.nodes.get(&node).is_some_and(|it| it.member == MemberState::Lost);
+    let state = match reported {
+        Some(_) | None if (lost || is_silent(cluster, &node)) && active.contains(&&node) => "unknown",
+        Some(ResourceState::Started) if wanted.is_some() => "started",
+        Some(ResourceState::Stale) if wanted.is_some() => "starting",
+        Some(ResourceState::Started | ResourceState::Stale) => "stopping",
+        Some(ResourceState::Failed) => "failed",
+        Some(ResourceState::Blocked) => "blocked",
+        Some(ResourceState::Unknown) => "unknown",
+        Some(ResourceState::Stopped) | None if wanted.is_some() && given_up => "failed",
+        Some(ResourceState::Stopped) | None if will_start => "starting",
+        Some(ResourceState::Stopped) | None => "stopped",
+    };
+    (state, Some(node))
 }
 
 impl View<'_> {
@@ -129,7 +135,7 @@ impl View<'_> {
         let model = record.model.resources().map(|(group, spec)| (group.id.to_string(), spec));
         let orphans = record.orphans.values().map(|spec| ("(removed)".to_owned(), spec));
         let view = |(group, spec): (String, &ResourceSpec)| {
-            let (state, node) = self.resources.resource_state(self.cluster, record, spec);
+            let (state, node) = resource_state(self.resources, self.cluster, record, spec);
             let gate = spec.address().map(|_| match held.contains(&spec.id) {
                 true if !self.cluster.config.is_gated() => "off",
                 true if self.lease.is_suspended() => "shut",
@@ -155,14 +161,14 @@ impl View<'_> {
         let Some(record) = record else { return Vec::new() };
         let view = |(group, placement): (&GroupSpec, &Placement)| {
             let (assignment, placement) = (record.assignments.get(&group.id), Some(placement));
-            let state = self.resources.group_state(self.cluster, record, group, placement);
+            let state = group_state(self.resources, self.cluster, record, group, placement);
             let waits = group.resources.iter().find_map(|it| self.resources.waiting.get(&it.id));
             let reason = match (state, blocked(placement)) {
                 ("started", _) => reason_now(assignment, placement),
                 (state, blocked) => {
                     let why =
                         blocked.or(waits.map(|why| Told::plain(why))).unwrap_or_else(|| planned(assignment, placement));
-                    self.fencing.with_way_out(self.cluster, record, group, state, why)
+                    with_way_out(self.fencing, self.cluster, record, group, state, why)
                 }
             };
             GroupView {
@@ -178,7 +184,7 @@ impl View<'_> {
             }
         };
         let mut views: Vec<GroupView> = record.model.groups.iter().zip(&plan.placements).map(view).collect();
-        self.cluster.assess_health(record, plan, &mut views);
+        assess_health(self.cluster, record, plan, &mut views);
         views
     }
 
@@ -191,7 +197,7 @@ impl View<'_> {
             let why = self.epoch.waits_for().unwrap_or("this node has not joined yet");
             return Reply::Refused { reason: format!("this node is not ready: {why}"), help: None, quorum: true };
         };
-        match self.cluster.find(record, name) {
+        match find(self.cluster, record, name) {
             Ok(named) => Reply::Why { why: self.explain(record, named.group(), name) },
             Err(answer) => answer,
         }
@@ -201,30 +207,33 @@ impl View<'_> {
         let plan = hearth_scheduler::plan(record, &self.dc.alive(self.cluster));
         let placement = plan.placements.iter().find(|placement| placement.group == group.id);
         let assignment = record.assignments.get(&group.id);
-        let state = self.resources.group_state(self.cluster, record, group, placement);
+        let state = group_state(self.resources, self.cluster, record, group, placement);
         let reason = reason_now(assignment, placement);
         let waits =
             group.resources.iter().find_map(|it| self.resources.waiting.get(&it.id)).map(|why| Told::plain(why));
         let why = || blocked(placement).unwrap_or_else(|| planned(assignment, placement));
         let is_state = if state == "failed" { "has failed".to_owned() } else { format!("is {state}") };
-        let answer =
-            match (self.epoch.out_of_reach(self.cluster, self.lease.is_isolated(), record, group), assignment, state) {
-                (Some(text), _, _) => format!("{text}."),
-                (None, Some(assignment), "started") => {
-                    let limited = blocked(placement).filter(|_| record.limits.contains_key(&group.id));
-                    let limited = limited.map(|it| format!(" Part of it is stopped: {}.", it.why)).unwrap_or_default();
-                    format!("{} runs on {}: {reason}.{limited}", group.id, assignment.node)
-                }
-                (None, Some(assignment), state) => {
-                    let why = waits.unwrap_or_else(why);
-                    let why = self.fencing.with_way_out(self.cluster, record, group, state, why);
-                    format!("{} {is_state} on {}: {why}.", group.id, assignment.node)
-                }
-                (None, None, state) => {
-                    let why = self.fencing.with_way_out(self.cluster, record, group, state, why());
-                    format!("{} {is_state}: {why}.", group.id)
-                }
-            };
+        let answer = match (
+            out_of_reach(self.epoch, self.cluster, self.lease.is_isolated(), record, group),
+            assignment,
+            state,
+        ) {
+            (Some(text), _, _) => format!("{text}."),
+            (None, Some(assignment), "started") => {
+                let limited = blocked(placement).filter(|_| record.limits.contains_key(&group.id));
+                let limited = limited.map(|it| format!(" Part of it is stopped: {}.", it.why)).unwrap_or_default();
+                format!("{} runs on {}: {reason}.{limited}", group.id, assignment.node)
+            }
+            (None, Some(assignment), state) => {
+                let why = waits.unwrap_or_else(why);
+                let why = with_way_out(self.fencing, self.cluster, record, group, state, why);
+                format!("{} {is_state} on {}: {why}.", group.id, assignment.node)
+            }
+            (None, None, state) => {
+                let why = with_way_out(self.fencing, self.cluster, record, group, state, why());
+                format!("{} {is_state}: {why}.", group.id)
+            }
+        };
         let answer = answer + &forced_stops(record, group) + &maintenance::sentence(self.cluster, record, group);
         let mut nodes = Vec::new();
         if let Some(assignment) = assignment {

@@ -7,42 +7,36 @@ use hearth_scheduler::{Demand, Plan};
 use hearth_types::{GroupSpec, plain_name};
 use std::collections::BTreeSet;
 
-impl Cluster {
-    /// Fills in the health of all groups. `views` and the plan's placements are in the order of the cluster state.
-    pub(super) fn assess_health(&self, record: &Record, plan: &Plan, views: &mut [GroupView]) {
-        let groups = || record.model.groups.iter().zip(&*views);
-        let own: Vec<GroupHealth> = groups()
-            .zip(&plan.placements)
-            .map(|((group, view), it)| self.own_health(record, group, view, it.demand))
-            .collect();
-        let running: BTreeSet<_> =
-            groups().filter(|(_, view)| view.state == "started").filter_map(|(it, _)| clone_role(it)).collect();
-        for (at, (group, view)) in record.model.groups.iter().zip(views).enumerate() {
-            view.health = Some(match own[at] {
-                GroupHealth::Failed if own[root_cause(record, plan, at)] == GroupHealth::Changing => {
-                    GroupHealth::Changing
-                }
-                GroupHealth::Failed if clone_role(group).is_some_and(|it| running.contains(&it)) => {
-                    GroupHealth::Degraded
-                }
-                health => health,
-            });
-        }
+/// Fills in the health of all groups. `views` and the plan's placements are in the order of the cluster state.
+pub(super) fn assess_health(cluster: &Cluster, record: &Record, plan: &Plan, views: &mut [GroupView]) {
+    let groups = || record.model.groups.iter().zip(&*views);
+    let own: Vec<GroupHealth> = groups()
+        .zip(&plan.placements)
+        .map(|((group, view), it)| own_health(cluster, record, group, view, it.demand))
+        .collect();
+    let running: BTreeSet<_> =
+        groups().filter(|(_, view)| view.state == "started").filter_map(|(it, _)| clone_role(it)).collect();
+    for (at, (group, view)) in record.model.groups.iter().zip(views).enumerate() {
+        view.health = Some(match own[at] {
+            GroupHealth::Failed if own[root_cause(record, plan, at)] == GroupHealth::Changing => GroupHealth::Changing,
+            GroupHealth::Failed if clone_role(group).is_some_and(|it| running.contains(&it)) => GroupHealth::Degraded,
+            health => health,
+        });
     }
+}
 
-    /// Returns the health of a group without regard to other groups.
-    fn own_health(&self, record: &Record, group: &GroupSpec, view: &GroupView, demand: Demand) -> GroupHealth {
-        let is_unmanaged = || record.maintenance_of(&group.id).is_some() || self.unmanaged(record, group).is_some();
-        let is_restarting = || group.resources.iter().any(|member| record.overrides.restarting.contains(&member.id));
-        match (view.state.as_str(), demand) {
-            ("started", _) if is_unmanaged() => GroupHealth::Unmanaged,
-            ("started", _) => GroupHealth::Ok,
-            ("starting" | "stopping", _) => GroupHealth::Changing,
-            ("stopped", Demand::Disabled) => GroupHealth::Disabled,
-            ("stopped", Demand::Spare) => GroupHealth::Spare,
-            ("stopped", _) if is_restarting() => GroupHealth::Changing,
-            _ => GroupHealth::Failed,
-        }
+/// Returns the health of a group without regard to other groups.
+fn own_health(cluster: &Cluster, record: &Record, group: &GroupSpec, view: &GroupView, demand: Demand) -> GroupHealth {
+    let is_unmanaged = || record.maintenance_of(&group.id).is_some() || cluster.unmanaged(record, group).is_some();
+    let is_restarting = || group.resources.iter().any(|member| record.overrides.restarting.contains(&member.id));
+    match (view.state.as_str(), demand) {
+        ("started", _) if is_unmanaged() => GroupHealth::Unmanaged,
+        ("started", _) => GroupHealth::Ok,
+        ("starting" | "stopping", _) => GroupHealth::Changing,
+        ("stopped", Demand::Disabled) => GroupHealth::Disabled,
+        ("stopped", Demand::Spare) => GroupHealth::Spare,
+        ("stopped", _) if is_restarting() => GroupHealth::Changing,
+        _ => GroupHealth::Failed,
     }
 }
 

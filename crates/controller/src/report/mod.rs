@@ -1,45 +1,38 @@
 //! The state for people: what `hearth status` shows and `hearth why` explains.
 
 mod answers;
-mod groups;
+pub(crate) mod groups;
 mod health;
 mod nodes;
 mod summary;
+pub(crate) mod view;
 
+use crate::admin::maintenance::maintenance_views;
 use crate::cluster::Cluster;
 use crate::epoch::evidence::policy;
-use crate::resources::Resources;
-use crate::view::View;
+use crate::lease::disk_claim::note_counted_on;
+use crate::report::view::View;
 use hearth_cib::{Failure, Record};
-use hearth_control::{EpochStatus, FailureView, LastChange, PingView, Status, WaitView};
+use hearth_control::{EpochStatus, FailureView, LastChange, PingView, Status};
 use hearth_types::{NodeName, OpAction, ResourceId, Timestamp};
 use std::time::Duration;
 
 /// Layout of [`Status`]; rises only when a field changes its meaning.
 const SCHEMA: u32 = 1;
 
-impl Cluster {
-    /// Whether nothing is heard of another node: what it said last may be over.
-    fn is_silent(&self, node: &NodeName) -> bool {
-        *node != self.local && !self.members.is_alive(node)
-    }
-
-    fn ping_views(&self, now: Timestamp) -> Vec<PingView> {
-        let deadping = self.config.cluster.timing.deadping;
-        let view = |(name, reached, age): (String, bool, Option<Duration>)| PingView {
-            name,
-            reached,
-            heard_ms: age.map(|age| age.as_millis() as u64),
-        };
-        self.connectivity.targets(now, deadping).into_iter().map(view).collect()
-    }
+/// Whether nothing is heard of another node: what it said last may be over.
+pub(super) fn is_silent(cluster: &Cluster, node: &NodeName) -> bool {
+    *node != cluster.local && !cluster.members.is_alive(node)
 }
 
-impl Resources {
-    fn wait_views(&self) -> Vec<WaitView> {
-        let waiting = self.waiting.iter();
-        waiting.map(|(id, reason)| WaitView { resource: id.to_string(), reason: reason.clone() }).collect()
-    }
+fn ping_views(cluster: &Cluster, now: Timestamp) -> Vec<PingView> {
+    let deadping = cluster.config.cluster.timing.deadping;
+    let view = |(name, reached, age): (String, bool, Option<Duration>)| PingView {
+        name,
+        reached,
+        heard_ms: age.map(|age| age.as_millis() as u64),
+    };
+    cluster.connectivity.targets(now, deadping).into_iter().map(view).collect()
 }
 
 impl View<'_> {
@@ -79,13 +72,13 @@ impl View<'_> {
             }),
             nodes: self.cluster.config.cluster.nodes.iter().map(|name| self.node_view(now, name)).collect(),
             resources: self.resource_views(record, &plan),
-            pings: self.cluster.ping_views(now),
+            pings: ping_views(self.cluster, now),
             failures: self.failure_views(now, record),
             notes: self.notes(now),
             waiting: self.resources.wait_views(),
             attributes: self.resources.attributes.attributes(self.cluster),
             fencing: self.fencing.fencing_view(self.cluster, now),
-            maintenance: self.cluster.maintenance_views(),
+            maintenance: maintenance_views(self.cluster),
             groups,
             ..Status::default()
         };
@@ -119,7 +112,7 @@ impl View<'_> {
         notes.extend(self.lease.self_fence_note(self.cluster, self.resources, now));
         notes.extend(self.lease.fence_slot.note());
         notes.extend(self.lease.disk_claim.note());
-        notes.extend(self.cluster.note_counted_on());
+        notes.extend(note_counted_on(self.cluster));
         if let Some(trouble) = &self.lease.gate_trouble {
             notes.push(format!("The address gate (nftables) is damaged: {trouble}."));
         }

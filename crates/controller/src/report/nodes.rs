@@ -1,56 +1,55 @@
 //! What is known of each node, and over which links it is heard.
 
 use crate::cluster::Cluster;
-use crate::view::View;
+use crate::report::is_silent;
+use crate::report::view::View;
 use hearth_cib::{MemberState, Record};
 use hearth_config::Medium;
 use hearth_control::{LinkView, NodeView};
 use hearth_membership::Liveness;
 use hearth_types::{LinkId, NodeName, Timestamp};
 
-impl Cluster {
-    /// What a node is for, where that is not to run something.
-    fn part(&self, name: &NodeName) -> Option<String> {
-        let witness = self.config.resources.is_witness(name);
-        witness.then(|| "a witness: it votes and runs nothing".to_owned())
-    }
+/// What a node is for, where that is not to run something.
+fn part(cluster: &Cluster, name: &NodeName) -> Option<String> {
+    let witness = cluster.config.resources.is_witness(name);
+    witness.then(|| "a witness: it votes and runs nothing".to_owned())
+}
 
-    fn media_views(&self) -> Vec<LinkView> {
-        let view = |(position, medium): (usize, &Medium)| {
-            let trouble = self.media_trouble.get(&(position as u8)).cloned();
-            LinkView {
-                name: medium_name(medium),
-                state: if trouble.is_some() { "dead" } else { "up" }.to_owned(),
-                loss_permille: 0,
-                rtt_us: None,
-                jitter_us: None,
-                trouble,
-            }
-        };
-        self.config.cluster.media.iter().enumerate().map(view).collect()
-    }
-
-    fn peer_links(&self, name: &NodeName) -> Vec<LinkView> {
-        let Some(peer) = self.members.peer(name) else { return Vec::new() };
-        let mut views = Vec::new();
-        for position in 0..self.config.cluster.media.len() {
-            let link = LinkId(position as u8);
-            if self.canonical(link) != Some(link) {
-                continue;
-            }
-            let state = peer.links.get(&link);
-            let measured = |value: u64| (value > 0).then_some(value);
-            views.push(LinkView {
-                name: self.link_name(link),
-                state: if state.is_some_and(|state| state.up) { "up" } else { "dead" }.to_owned(),
-                loss_permille: state.map_or(0, |state| state.loss_permille()),
-                rtt_us: state.and_then(|state| measured(state.rtt_us)),
-                jitter_us: state.and_then(|state| measured(state.jitter_us)),
-                trouble: self.media_trouble.get(&link.0).cloned(),
-            });
+fn media_views(cluster: &Cluster) -> Vec<LinkView> {
+    let view = |(position, medium): (usize, &Medium)| {
+        let trouble = cluster.media_trouble.get(&(position as u8)).cloned();
+        LinkView {
+            name: medium_name(medium),
+            state: if trouble.is_some() { "dead" } else { "up" }.to_owned(),
+            loss_permille: 0,
+            rtt_us: None,
+            jitter_us: None,
+            trouble,
         }
-        views
+    };
+    cluster.config.cluster.media.iter().enumerate().map(view).collect()
+}
+
+fn peer_links(cluster: &Cluster, name: &NodeName) -> Vec<LinkView> {
+    let Some(peer) = cluster.members.peer(name) else { return Vec::new() };
+    let mut views = Vec::new();
+    for position in 0..cluster.config.cluster.media.len() {
+        let link = LinkId(position as u8);
+        if cluster.canonical(link) != Some(link) {
+            continue;
+        }
+        let state = peer.links.get(&link);
+        let measured = |value: u64| (value > 0).then_some(value);
+        views.push(LinkView {
+            name: cluster.link_name(link),
+            state: if state.is_some_and(|state| state.up) { "up" } else { "dead" }.to_owned(),
+            loss_permille: state.map_or(0, |state| state.loss_permille()),
+            rtt_us: state.and_then(|state| measured(state.rtt_us)),
+            jitter_us: state.and_then(|state| measured(state.jitter_us)),
+            trouble: cluster.media_trouble.get(&link.0).cloned(),
+        });
     }
+    views
 }
 
 impl View<'_> {
@@ -63,7 +62,7 @@ impl View<'_> {
         let local = *name == self.cluster.local;
         let standby = record.is_some_and(|record| record.overrides.standby.contains_key(name));
         // What was so when it was last heard may be over.
-        let current = record.filter(|_| !self.cluster.is_silent(name));
+        let current = record.filter(|_| !is_silent(self.cluster, name));
         let (unservable, lacks) = current.map_or_else(Default::default, |record| unable(record, name));
         if local {
             let state = match self.cluster.status_word() {
@@ -82,7 +81,7 @@ impl View<'_> {
                 standby,
                 local,
                 heard_ms: None,
-                links: self.cluster.media_views(),
+                links: media_views(self.cluster),
                 pings: Some(self.cluster.connectivity.pings(now, timing.deadping)).filter(|pings| pings.1 > 0),
                 unservable,
                 lacks,
@@ -90,7 +89,7 @@ impl View<'_> {
                 reason: reason
                     .or_else(|| self.epoch.waits_for().filter(|_| !self.lease.confirmed).map(str::to_owned))
                     .or_else(|| self.dc.flaps.quarantine_reason(self.cluster, name))
-                    .or_else(|| self.cluster.part(name)),
+                    .or_else(|| part(self.cluster, name)),
             };
         }
         let Some(peer) = self.cluster.members.peer(name) else { return stranger(name) };
@@ -119,7 +118,7 @@ impl View<'_> {
             standby,
             local,
             heard_ms: heard.then(|| now.since(peer.last_heard_at).as_millis() as u64),
-            links: self.cluster.peer_links(name),
+            links: peer_links(self.cluster, name),
             pings: claimed.map(|claimed| claimed.pings).filter(|pings| pings.1 > 0),
             unservable,
             lacks,
@@ -132,7 +131,7 @@ impl View<'_> {
                 .or_else(|| self.cluster.refusal_of(name))
                 .or_else(|| self.cluster.rolled_back_reason(name))
                 .or_else(|| self.dc.flaps.quarantine_reason(self.cluster, name))
-                .or_else(|| self.cluster.part(name)),
+                .or_else(|| part(self.cluster, name)),
         }
     }
 }

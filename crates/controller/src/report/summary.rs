@@ -1,9 +1,10 @@
 //! The first line of `hearth status`: whether the service is served, what could go wrong next, and what to do about it.
 
+use crate::admin::maintenance::{rests_any, with_maintenance};
 use crate::cluster::Cluster;
 use crate::epoch::EpochState;
 use crate::report::health::{clone_role, root_cause};
-use crate::view::View;
+use crate::report::view::View;
 use hearth_cib::{NodeRecord, Record, Voter};
 use hearth_control::{GroupHealth, GroupView, NodeView, Status};
 use hearth_scheduler::{Alternative, Demand, Plan};
@@ -38,122 +39,93 @@ impl Headline {
     }
 }
 
-impl Cluster {
-    /// `the peer` or its like, for the middle of a sentence.
-    fn whom_it_needs(&self) -> String {
-        self.only_other().map_or_else(|| "the other nodes".to_owned(), |other| other.to_string())
-    }
-
-    fn waits_for(&self) -> String {
-        let others = self.config.cluster.nodes.iter().filter(|name| **name != self.local);
-        let silent: Vec<&str> = others.filter(|name| !self.members.is_alive(name)).map(NodeName::as_str).collect();
-        match silent[..] {
-            [] => "the nodes are joining".to_owned(),
-            _ => format!("no heartbeat from {}; start hearthd there, or check the heartbeat links", silent.join(", ")),
-        }
-    }
-
-    /// What keeps a silent node out, if its packets arrive and are refused: keys that differ, most often.
-    fn refused_lately(&self, now: Timestamp) -> String {
-        let last = self.wire_versions.refused_last.as_ref().filter(|last| now.since(last.at) < REFUSED_LATELY);
-        last.map_or_else(String::new, |last| format!(" Packets from {} are refused: {}.", last.source, last.reason))
-    }
-
-    /// Whether one more machine may fail, and what it ran would be taken: a majority of the voters is left, and a machine
-    /// that may run something.
-    fn could_lose_another(&self, status: &Status) -> bool {
-        let Some(record) = self.ledger.record().filter(|_| self.is_many()) else { return false };
-        let speaks = |voter: &&Voter| voter.name == self.local || self.voter_heartbeat(voter).is_some();
-        let here = |voter: &&Voter| speaks(voter) && !self.says_it_cannot_write(&voter.name);
-        let able = |view: &&NodeView| {
-            view.online && !view.standby && !record.model.witnesses.iter().any(|it| it.as_str() == view.name)
-        };
-        let votes = record.voters.iter().filter(here).count();
-        votes > record.majority() && status.nodes.iter().filter(able).count() > 1
-    }
+/// What keeps a silent node out, if its packets arrive and are refused: keys that differ, most often.
+fn refused_lately(cluster: &Cluster, now: Timestamp) -> String {
+    let last = cluster.wire_versions.refused_last.as_ref().filter(|last| now.since(last.at) < REFUSED_LATELY);
+    last.map_or_else(String::new, |last| format!(" Packets from {} are refused: {}.", last.source, last.reason))
 }
 
-impl EpochState {
-    /// Something that should run does not, or not for certain.
-    fn outage(
-        &self,
-        cluster: &Cluster,
-        isolated: bool,
-        now: Timestamp,
-        status: &Status,
-        plan: &Plan,
-    ) -> Option<Headline> {
-        let record = cluster.ledger.record()?;
-        if let Some(text) =
-            record.model.groups.iter().find_map(|group| self.out_of_reach(cluster, isolated, record, group))
-        {
-            return Headline::waiting(format!("{text}.{}", cluster.refused_lately(now)));
-        }
-        let down: Vec<&GroupView> = status.groups.iter().filter(|group| group.is_down()).collect();
-        let (first, count) = (down.first()?, status.groups.iter().filter(|group| group.is_wanted()).count());
-        if cluster.is_many() && !cluster.has_quorum() {
-            // No person's word on one machine helps where nothing can be decided.
-            let text = format!("{} does not run, and too few nodes hear each other to start it", first.label());
-            return Headline::failed(format!("{text}: {}.{}", cluster.waits_for(), cluster.refused_lately(now)));
-        }
-        let position = |health| status.groups.iter().position(|group| group.health == Some(health));
-        let Some(worst) = position(GroupHealth::Failed).or_else(|| position(GroupHealth::Degraded)) else {
-            let first = down.iter().find(|group| group.state != "stopped").unwrap_or(first);
-            let text = format!("{} is {}; {} of {count} groups run.", first.label(), first.state, count - down.len());
-            let sentences: Vec<_> = [text].into_iter().chain(cluster.foreign_address_notes().pop()).collect();
-            return Some(Headline::new("degraded", sentences.join(" ")));
-        };
-        let health = if status.groups[worst].health == Some(GroupHealth::Failed) { "failed" } else { "degraded" };
-        let is_dead = |group: &&GroupView| matches!(group.health, Some(GroupHealth::Failed | GroupHealth::Degraded));
-        // Name the group that the others wait for: only its reason says what to do.
-        let worst = status.groups.get(root_cause(record, plan, worst)).filter(is_dead).unwrap_or(&status.groups[worst]);
-        let others: Vec<&str> =
-            status.groups.iter().filter(is_dead).filter(|group| group.id != worst.id).map(GroupView::label).collect();
-        let also = match others[..] {
-            [] => String::new(),
-            [other] => format!(" {other} does not run either."),
-            _ => format!(" {} more groups do not run either.", others.len()),
-        };
-        let text = format!("{} does not run: {}.{also}", worst.label(), worst.reason.trim_end_matches('.'));
-        Some(Headline::new(health, text))
-    }
+/// Whether one more machine may fail, and what it ran would be taken: a majority of the voters is left, and a machine
+/// that may run something.
+fn could_lose_another(cluster: &Cluster, status: &Status) -> bool {
+    let Some(record) = cluster.ledger.record().filter(|_| cluster.is_many()) else { return false };
+    let speaks = |voter: &&Voter| voter.name == cluster.local || cluster.voter_heartbeat(voter).is_some();
+    let here = |voter: &&Voter| speaks(voter) && !cluster.says_it_cannot_write(&voter.name);
+    let able = |view: &&NodeView| {
+        view.online && !view.standby && !record.model.witnesses.iter().any(|it| it.as_str() == view.name)
+    };
+    let votes = record.voters.iter().filter(here).count();
+    votes > record.majority() && status.nodes.iter().filter(able).count() > 1
+}
 
-    /// How long what is waited for may take, and how to have it earlier; empty: nobody knows.
-    fn time_left(&self, now: Timestamp) -> String {
-        let until = self.waiting.as_ref().and_then(|waiting| waiting.until);
-        let left = until.map_or(Duration::ZERO, |until| until.since(now));
-        if left.is_zero() {
-            String::new()
-        } else {
-            format!(" ({:.0} s more); start hearthd there", left.as_secs_f64().ceil())
-        }
+/// Something that should run does not, or not for certain.
+fn outage(
+    epoch: &EpochState,
+    cluster: &Cluster,
+    isolated: bool,
+    now: Timestamp,
+    status: &Status,
+    plan: &Plan,
+) -> Option<Headline> {
+    let record = cluster.ledger.record()?;
+    if let Some(text) =
+        record.model.groups.iter().find_map(|group| out_of_reach(epoch, cluster, isolated, record, group))
+    {
+        return Headline::waiting(format!("{text}.{}", refused_lately(cluster, now)));
     }
+    let down: Vec<&GroupView> = status.groups.iter().filter(|group| group.is_down()).collect();
+    let (first, count) = (down.first()?, status.groups.iter().filter(|group| group.is_wanted()).count());
+    if cluster.is_many() && !cluster.has_quorum() {
+        // No person's word on one machine helps where nothing can be decided.
+        let text = format!("{} does not run, and too few nodes hear each other to start it", first.label());
+        return Headline::failed(format!("{text}: {}.{}", cluster.waits_for(), refused_lately(cluster, now)));
+    }
+    let position = |health| status.groups.iter().position(|group| group.health == Some(health));
+    let Some(worst) = position(GroupHealth::Failed).or_else(|| position(GroupHealth::Degraded)) else {
+        let first = down.iter().find(|group| group.state != "stopped").unwrap_or(first);
+        let text = format!("{} is {}; {} of {count} groups run.", first.label(), first.state, count - down.len());
+        let sentences: Vec<_> = [text].into_iter().chain(cluster.foreign_address_notes().pop()).collect();
+        return Some(Headline::new("degraded", sentences.join(" ")));
+    };
+    let health = if status.groups[worst].health == Some(GroupHealth::Failed) { "failed" } else { "degraded" };
+    let is_dead = |group: &&GroupView| matches!(group.health, Some(GroupHealth::Failed | GroupHealth::Degraded));
+    // Name the group that the others wait for: only its reason says what to do.
+    let worst = status.groups.get(root_cause(record, plan, worst)).filter(is_dead).unwrap_or(&status.groups[worst]);
+    let others: Vec<&str> =
+        status.groups.iter().filter(is_dead).filter(|group| group.id != worst.id).map(GroupView::label).collect();
+    let also = match others[..] {
+        [] => String::new(),
+        [other] => format!(" {other} does not run either."),
+        _ => format!(" {} more groups do not run either.", others.len()),
+    };
+    let text = format!("{} does not run: {}.{also}", worst.label(), worst.reason.trim_end_matches('.'));
+    Some(Headline::new(health, text))
+}
 
-    /// A group of a node that is not heard, while nobody may take it over: whether it is served nobody knows.
-    pub(crate) fn out_of_reach(
-        &self,
-        cluster: &Cluster,
-        isolated: bool,
-        record: &Record,
-        group: &GroupSpec,
-    ) -> Option<String> {
-        let holder = &record.assignments.get(&group.id).filter(|_| !cluster.has_quorum())?.node;
-        if *holder == cluster.local || cluster.members.is_alive(holder) {
-            return None;
-        }
-        let why = self.waits_for().unwrap_or("a failover needs a majority of the nodes");
-        let is_told = self.waiting.as_ref().is_some_and(|waiting| waiting.says_way_out);
-        // Who hears nobody because of its own cables learns nothing by a word on the other one.
-        let way = if is_told || isolated {
-            String::new()
-        } else if cluster.is_many() {
-            format!(": {}", cluster.waits_for())
-        } else {
-            format!(". If {holder} is off: `hearth node confirm-off {holder}`; if not: start hearthd there")
-        };
-        let id = &group.id;
-        Some(format!("{id} is not failed over, and may be down: it ran on {holder}, which is offline ({why}){way}"))
+/// A group of a node that is not heard, while nobody may take it over: whether it is served nobody knows.
+pub(crate) fn out_of_reach(
+    epoch: &EpochState,
+    cluster: &Cluster,
+    isolated: bool,
+    record: &Record,
+    group: &GroupSpec,
+) -> Option<String> {
+    let holder = &record.assignments.get(&group.id).filter(|_| !cluster.has_quorum())?.node;
+    if *holder == cluster.local || cluster.members.is_alive(holder) {
+        return None;
     }
+    let why = epoch.waits_for().unwrap_or("a failover needs a majority of the nodes");
+    let is_told = epoch.waiting.as_ref().is_some_and(|waiting| waiting.says_way_out);
+    // Who hears nobody because of its own cables learns nothing by a word on the other one.
+    let way = if is_told || isolated {
+        String::new()
+    } else if cluster.is_many() {
+        format!(": {}", cluster.waits_for())
+    } else {
+        format!(". If {holder} is off: `hearth node confirm-off {holder}`; if not: start hearthd there")
+    };
+    let id = &group.id;
+    Some(format!("{id} is not failed over, and may be down: it ran on {holder}, which is offline ({why}){way}"))
 }
 
 impl View<'_> {
@@ -162,12 +134,12 @@ impl View<'_> {
         let found = self
             .trouble_of_this_node(now)
             .or_else(|| self.trouble_of_all())
-            .or_else(|| self.epoch.outage(self.cluster, self.lease.is_isolated(), now, status, plan));
+            .or_else(|| outage(self.epoch, self.cluster, self.lease.is_isolated(), now, status, plan));
         let Headline { health, text, says_wait } = found.unwrap_or_else(|| {
             let risk = self.risk(now, status, plan);
             Headline { text: risk.text + &self.stopped_on_purpose(status), ..risk }
         });
-        let (health, text) = self.cluster.with_maintenance((health, text));
+        let (health, text) = with_maintenance(self.cluster, (health, text));
         // Who is heard and cannot be read counts as offline: whoever reads no further would look for the fault there.
         let is_said = says_wait && self.epoch.waiting.as_ref().is_some_and(|waiting| waiting.for_refused);
         let sign = self.cluster.any_refused_words(now).filter(|_| !is_said);
@@ -204,7 +176,7 @@ impl View<'_> {
             return Headline::failed(format!("This node is not a member: {way}."));
         }
         if self.cluster.ledger.has_no_epoch() {
-            let refused = self.cluster.refused_lately(now);
+            let refused = refused_lately(self.cluster, now);
             if let Some(why) = &self.cluster.rollback.forgot {
                 return Headline::failed(format!("Nothing is started yet: {why}.{refused}"));
             }
@@ -217,7 +189,7 @@ impl View<'_> {
             return Headline::waiting(format!(
                 "Waiting for {}: {why}.{}",
                 self.cluster.whom_it_needs(),
-                self.cluster.refused_lately(now)
+                refused_lately(self.cluster, now)
             ));
         }
         None
@@ -253,7 +225,7 @@ impl View<'_> {
         let wanted: Vec<&GroupView> = status.groups.iter().filter(|group| group.is_wanted()).collect();
         let has_disabled = status.groups.iter().any(|group| group.health == Some(GroupHealth::Disabled));
         let enabled = if has_disabled { " enabled" } else { "" };
-        let all = match (&wanted[..], self.cluster.rests_any()) {
+        let all = match (&wanted[..], rests_any(self.cluster)) {
             ([], _) if has_disabled => "No group is enabled".to_owned(),
             ([], _) => "No group is configured".to_owned(),
             ([group], false) => format!("{} runs on {}", group.label(), node(group)),
@@ -272,8 +244,8 @@ impl View<'_> {
             ));
         }
         if let Some(dead) = named(&|node| !node.online) {
-            let nobody = if self.cluster.could_lose_another(status) { "" } else { ": nobody could take over" };
-            let refused = self.cluster.refused_lately(now);
+            let nobody = if could_lose_another(self.cluster, status) { "" } else { ": nobody could take over" };
+            let refused = refused_lately(self.cluster, now);
             let permit = self.cluster.ledger.record().and_then(|record| record.permit);
             let way = match permit.map(|permit| self.cluster.permit_meant(permit)) {
                 _ if !refused.is_empty() => refused,

@@ -8,7 +8,7 @@ use crate::Severity;
 use crate::agreement::{Agreement, REPEAT};
 use crate::cluster::Cluster;
 use crate::effects::{Effects, refused};
-use crate::requests::outcomes::Outcomes;
+use crate::requests::outcomes::{Outcomes, outcome};
 use hearth_cib::{Entry, Override, RequestId};
 use hearth_control::{Reply, TimelineEvent, Which};
 use hearth_scheduler::Alive;
@@ -208,13 +208,13 @@ impl Requests {
         alive: impl Fn(&Cluster) -> Alive,
     ) {
         for mut order in std::mem::take(&mut self.pending) {
-            if let Some(answer) = cluster.outcome(now, &mut order, || alive(cluster)) {
+            if let Some(answer) = outcome(cluster, now, &mut order, || alive(cluster)) {
                 fx.reply(order.token, answer, false);
                 continue;
             }
             if now >= order.repeat_at {
                 order.repeat_at = now + agreement.repeat_to_dc_after(cluster, REPEAT);
-                if !cluster.is_applied(&order.request) {
+                if !is_applied(cluster, &order.request) {
                     agreement.submit(cluster, vec![order.entry.clone()]);
                 }
             }
@@ -266,30 +266,28 @@ impl Requests {
     }
 }
 
-impl Cluster {
-    pub(crate) fn is_applied(&self, request: &RequestId) -> bool {
-        let applied = self.ledger.record().and_then(|record| record.requests.get(&request.origin));
-        applied.is_some_and(|(incarnation, number)| *incarnation == request.incarnation && *number >= request.number)
-    }
+pub(crate) fn is_applied(cluster: &Cluster, request: &RequestId) -> bool {
+    let applied = cluster.ledger.record().and_then(|record| record.requests.get(&request.origin));
+    applied.is_some_and(|(incarnation, number)| *incarnation == request.incarnation && *number >= request.number)
+}
 
-    /// Requests that this epoch answered: what is lost with it must be named (R-LEDGER-6).
-    pub(crate) fn requests_of_this_epoch(&self) -> Vec<String> {
-        let forced = self.ledger.record().is_some_and(|record| record.permit.is_some());
-        if !forced {
-            return Vec::new();
-        }
-        let name = |entry: &Entry| match entry {
-            Entry::Move { by, groups, .. } => {
-                let names: Vec<&str> = groups.iter().map(GroupId::as_str).collect();
-                Some(format!("{by} of {}", names.join(", ")))
-            }
-            Entry::Failback { by, .. } => Some(by.clone()),
-            Entry::Override { change, by, .. } => Some(format!("{change} by {by}")),
-            Entry::Clear { request, .. } => Some(format!("clear {request}")),
-            _ => None,
-        };
-        self.ledger.entries().filter_map(name).collect()
+/// Requests that this epoch answered: what is lost with it must be named (R-LEDGER-6).
+pub(crate) fn requests_of_this_epoch(cluster: &Cluster) -> Vec<String> {
+    let forced = cluster.ledger.record().is_some_and(|record| record.permit.is_some());
+    if !forced {
+        return Vec::new();
     }
+    let name = |entry: &Entry| match entry {
+        Entry::Move { by, groups, .. } => {
+            let names: Vec<&str> = groups.iter().map(GroupId::as_str).collect();
+            Some(format!("{by} of {}", names.join(", ")))
+        }
+        Entry::Failback { by, .. } => Some(by.clone()),
+        Entry::Override { change, by, .. } => Some(format!("{change} by {by}")),
+        Entry::Clear { request, .. } => Some(format!("clear {request}")),
+        _ => None,
+    };
+    cluster.ledger.entries().filter_map(name).collect()
 }
 
 impl Goal {

@@ -24,14 +24,12 @@ impl<'a> Named<'a> {
     }
 }
 
-impl Cluster {
-    /// Returns the group with this alias, or else what [`find`] returns.
-    pub(crate) fn find<'a>(&self, record: &'a Record, name: &str) -> Result<Named<'a>, Reply> {
-        let mut aliases = self.config.names.iter().filter(|(_, alias)| alias.eq_ignore_ascii_case(name));
-        aliases
-            .find_map(|(id, _)| record.model.group(id))
-            .map_or_else(|| find(record, name), |group| Ok(Named::Group(group)))
-    }
+/// Returns the group with this alias, or else what [`find_by_id`] returns.
+pub(crate) fn find<'a>(cluster: &Cluster, record: &'a Record, name: &str) -> Result<Named<'a>, Reply> {
+    let mut aliases = cluster.config.names.iter().filter(|(_, alias)| alias.eq_ignore_ascii_case(name));
+    aliases
+        .find_map(|(id, _)| record.model.group(id))
+        .map_or_else(|| find_by_id(record, name), |group| Ok(Named::Group(group)))
 }
 
 /// What `name` stands for: a whole name first, then the same in other letters, then a part between separators, so that
@@ -39,7 +37,7 @@ impl Cluster {
 ///
 /// # Errors
 /// Nothing is called that, or more than one thing is; the refusal lists what there is.
-fn find<'a>(record: &'a Record, name: &str) -> Result<Named<'a>, Reply> {
+fn find_by_id<'a>(record: &'a Record, name: &str) -> Result<Named<'a>, Reply> {
     let same = |known: &str| known.eq_ignore_ascii_case(name);
     let word = |known: &str| is_word(known, name);
     let part = |known: &str| is_part(known, name);

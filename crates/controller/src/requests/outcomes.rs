@@ -2,7 +2,8 @@
 //! changed.
 
 use crate::cluster::Cluster;
-use crate::requests::{Goal, Pending};
+use crate::requests::overrides::override_outcome;
+use crate::requests::{Goal, Pending, is_applied};
 use hearth_cib::{Failure, Record, RequestId, ResourceState};
 use hearth_control::Reply;
 use hearth_scheduler::Alive;
@@ -71,58 +72,61 @@ impl Outcomes {
     }
 }
 
-impl Cluster {
-    /// How an order ended, if it has.
-    pub(crate) fn outcome(&self, now: Timestamp, order: &mut Pending, alive: impl FnOnce() -> Alive) -> Option<Reply> {
-        let took_ms = now.since(order.since).as_millis() as u64;
-        if let Some(error) = &self.disk_failed {
-            let reason =
-                format!("{} cannot write its state ({error}), so it does not know whether that was done", self.local);
-            let help = "see `hearth timeline` on another node; free or repair the disk; hearthd then restarts itself";
-            return Some(Reply::Failed { reason, help: Some(help.to_owned()) });
-        }
-        let Some(record) = self.ledger.record() else {
-            let reason = "this node was cut off from the cluster before it was done".to_owned();
-            return Some(Reply::Failed { reason, help: Some("see `hearth timeline`".to_owned()) });
-        };
-        if !self.is_applied(&order.request) {
-            return None;
-        }
-        if matches!(order.goal, Goal::Applied) {
-            return Some(Reply::Done { text: "Failures are cleared.".to_owned(), took_ms, notes: Vec::new() });
-        }
-        if let Goal::Said(text) = &order.goal {
-            return Some(Reply::Done { text: text.clone(), took_ms, notes: Vec::new() });
-        }
-        if let Goal::Released(node) = &order.goal {
-            let text = format!("The quarantine of {node} has ended.");
-            return Some(Reply::Done { text, took_ms, notes: Vec::new() });
-        }
-        if let Goal::Off(node) = &order.goal {
-            let text = format!("{node} is confirmed off; its groups can fail over.");
-            return Some(Reply::Done { text, took_ms, notes: Vec::new() });
-        }
-        if let Goal::Overridden { change, checked } = &mut order.goal {
-            if !order.wait {
-                return Some(Reply::Done { text: format!("Under way: {change}."), took_ms, notes: Vec::new() });
-            }
-            let is_new = checked.replace(record.applied) != Some(record.applied);
-            return is_new.then(|| self.override_outcome(record, change, &order.groups, took_ms, alive))?;
-        }
-        if !order.wait {
-            let names: Vec<&str> = order.groups.iter().map(GroupId::as_str).collect();
-            let text = format!("Under way: {}.", names.join(", "));
-            return Some(Reply::Done { text, took_ms, notes: Vec::new() });
-        }
-        let Pending { groups, request, goal, outcomes, .. } = order;
-        outcomes.follow(record, groups, |group| group_state(record, group, request, goal));
-        if let Some((group, reason)) = outcomes.given_up() {
-            let text = format!("{group} was not moved: {reason}");
-            return Some(Reply::Failed { reason: text, help: Some(format!("see `hearth why {group}`")) });
-        }
-        let text = format!("{}.", where_they_run(outcomes.all_met()?));
-        Some(Reply::Done { text, took_ms, notes: Vec::new() })
+/// How an order ended, if it has.
+pub(crate) fn outcome(
+    cluster: &Cluster,
+    now: Timestamp,
+    order: &mut Pending,
+    alive: impl FnOnce() -> Alive,
+) -> Option<Reply> {
+    let took_ms = now.since(order.since).as_millis() as u64;
+    if let Some(error) = &cluster.disk_failed {
+        let reason =
+            format!("{} cannot write its state ({error}), so it does not know whether that was done", cluster.local);
+        let help = "see `hearth timeline` on another node; free or repair the disk; hearthd then restarts itself";
+        return Some(Reply::Failed { reason, help: Some(help.to_owned()) });
     }
+    let Some(record) = cluster.ledger.record() else {
+        let reason = "this node was cut off from the cluster before it was done".to_owned();
+        return Some(Reply::Failed { reason, help: Some("see `hearth timeline`".to_owned()) });
+    };
+    if !is_applied(cluster, &order.request) {
+        return None;
+    }
+    if matches!(order.goal, Goal::Applied) {
+        return Some(Reply::Done { text: "Failures are cleared.".to_owned(), took_ms, notes: Vec::new() });
+    }
+    if let Goal::Said(text) = &order.goal {
+        return Some(Reply::Done { text: text.clone(), took_ms, notes: Vec::new() });
+    }
+    if let Goal::Released(node) = &order.goal {
+        let text = format!("The quarantine of {node} has ended.");
+        return Some(Reply::Done { text, took_ms, notes: Vec::new() });
+    }
+    if let Goal::Off(node) = &order.goal {
+        let text = format!("{node} is confirmed off; its groups can fail over.");
+        return Some(Reply::Done { text, took_ms, notes: Vec::new() });
+    }
+    if let Goal::Overridden { change, checked } = &mut order.goal {
+        if !order.wait {
+            return Some(Reply::Done { text: format!("Under way: {change}."), took_ms, notes: Vec::new() });
+        }
+        let is_new = checked.replace(record.applied) != Some(record.applied);
+        return is_new.then(|| override_outcome(cluster, record, change, &order.groups, took_ms, alive))?;
+    }
+    if !order.wait {
+        let names: Vec<&str> = order.groups.iter().map(GroupId::as_str).collect();
+        let text = format!("Under way: {}.", names.join(", "));
+        return Some(Reply::Done { text, took_ms, notes: Vec::new() });
+    }
+    let Pending { groups, request, goal, outcomes, .. } = order;
+    outcomes.follow(record, groups, |group| group_state(record, group, request, goal));
+    if let Some((group, reason)) = outcomes.given_up() {
+        let text = format!("{group} was not moved: {reason}");
+        return Some(Reply::Failed { reason: text, help: Some(format!("see `hearth why {group}`")) });
+    }
+    let text = format!("{}.", where_they_run(outcomes.all_met()?));
+    Some(Reply::Done { text, took_ms, notes: Vec::new() })
 }
 
 /// As `web and mail run on b, db runs on a`.

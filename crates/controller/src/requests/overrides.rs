@@ -62,57 +62,55 @@ fn success(record: &Record, change: &Override) -> String {
     }
 }
 
-impl Cluster {
-    /// Returns the reply to a command that is complete, or that can get no further. `groups` should be running by then.
-    pub(super) fn override_outcome(
-        &self,
-        record: &Record,
-        change: &Override,
-        groups: &[GroupId],
-        took_ms: u64,
-        alive: impl FnOnce() -> Alive,
-    ) -> Option<Reply> {
-        let is_down =
-            |group: &&GroupSpec| !is_running(record, group) && !record.overrides.enabled_members(group).is_empty();
-        let down = || groups.iter().filter_map(|id| record.model.group(id)).filter(is_down);
-        let unfinished = unfinished(record, change);
-        if unfinished.is_none() && down().next().is_none() {
-            return Some(Reply::Done { text: success(record, change), took_ms, notes: Vec::new() });
-        }
-        if record.may_be_active.keys().any(|(id, node)| self.is_changing(record, id, node)) {
-            return None;
-        }
-        let plan = Some(hearth_scheduler::plan(record, &alive())).filter(|plan| plan.actions.is_empty())?;
-        let explain = |group: &GroupSpec| format!("{} is not running: {}", group.id, reason(record, &plan, group));
-        let (group, reason) = match unfinished {
-            Some(group) if !matches!(change, Override::Enable(_)) => {
-                (group, format!("{} has not stopped: {}", group.id, reason(record, &plan, group)))
-            }
-            None if matches!(change, Override::Standby(_)) => {
-                let notes = down().take(NAMED).map(explain).collect();
-                return Some(Reply::Done { text: success(record, change), took_ms, notes });
-            }
-            _ => unfinished.or_else(|| down().next()).map(|group| (group, explain(group)))?,
-        };
-        Some(Reply::Failed { reason, help: Some(format!("the command stays in force; see `hearth why {}`", group.id)) })
+/// Returns the reply to a command that is complete, or that can get no further. `groups` should be running by then.
+pub(super) fn override_outcome(
+    cluster: &Cluster,
+    record: &Record,
+    change: &Override,
+    groups: &[GroupId],
+    took_ms: u64,
+    alive: impl FnOnce() -> Alive,
+) -> Option<Reply> {
+    let is_down =
+        |group: &&GroupSpec| !is_running(record, group) && !record.overrides.enabled_members(group).is_empty();
+    let down = || groups.iter().filter_map(|id| record.model.group(id)).filter(is_down);
+    let unfinished = unfinished(record, change);
+    if unfinished.is_none() && down().next().is_none() {
+        return Some(Reply::Done { text: success(record, change), took_ms, notes: Vec::new() });
     }
+    if record.may_be_active.keys().any(|(id, node)| is_changing(cluster, record, id, node)) {
+        return None;
+    }
+    let plan = Some(hearth_scheduler::plan(record, &alive())).filter(|plan| plan.actions.is_empty())?;
+    let explain = |group: &GroupSpec| format!("{} is not running: {}", group.id, reason(record, &plan, group));
+    let (group, reason) = match unfinished {
+        Some(group) if !matches!(change, Override::Enable(_)) => {
+            (group, format!("{} has not stopped: {}", group.id, reason(record, &plan, group)))
+        }
+        None if matches!(change, Override::Standby(_)) => {
+            let notes = down().take(NAMED).map(explain).collect();
+            return Some(Reply::Done { text: success(record, change), took_ms, notes });
+        }
+        _ => unfinished.or_else(|| down().next()).map(|group| (group, explain(group)))?,
+    };
+    Some(Reply::Failed { reason, help: Some(format!("the command stays in force; see `hearth why {}`", group.id)) })
+}
 
-    /// Returns true if a node is still working on a resource.
-    fn is_changing(&self, record: &Record, id: &ResourceId, node: &NodeName) -> bool {
-        let Some((group, _)) = record.model.resource(id).filter(|_| record.is_admitted(node)) else { return false };
-        let is_wanted = record.wants(id, node).is_some();
-        let is_stuck = |member: &ResourceSpec| {
-            let failing = &self.failing();
-            record.is_blocked(&member.id, node)
-                || (is_wanted && record.is_banned_by_start(failing, &member.id, node))
-                || record.holding_failure(failing, &member.id, node).is_some()
-        };
-        let is_settled = is_wanted && record.is_started(id, node);
-        !is_settled
-            && !group.resources.iter().any(is_stuck)
-            && record.maintenance_of(&group.id).is_none()
-            && self.unmanaged(record, group).is_none()
-    }
+/// Returns true if a node is still working on a resource.
+fn is_changing(cluster: &Cluster, record: &Record, id: &ResourceId, node: &NodeName) -> bool {
+    let Some((group, _)) = record.model.resource(id).filter(|_| record.is_admitted(node)) else { return false };
+    let is_wanted = record.wants(id, node).is_some();
+    let is_stuck = |member: &ResourceSpec| {
+        let failing = &cluster.failing();
+        record.is_blocked(&member.id, node)
+            || (is_wanted && record.is_banned_by_start(failing, &member.id, node))
+            || record.holding_failure(failing, &member.id, node).is_some()
+    };
+    let is_settled = is_wanted && record.is_started(id, node);
+    !is_settled
+        && !group.resources.iter().any(is_stuck)
+        && record.maintenance_of(&group.id).is_none()
+        && cluster.unmanaged(record, group).is_none()
 }
 
 /// Returns why a group is in its present state.

@@ -1,11 +1,8 @@
 //! Conditions for adding a virtual IP: its interface exists, and no node has the address already.
 
-use crate::agreement::Agreement;
-use crate::agreement::message::PeerMessage;
 use crate::cluster::Cluster;
+use crate::cluster::connectivity::Predecessors;
 use crate::effects::Effects;
-use crate::peers::connectivity::Predecessors;
-use crate::peers::foreign_addresses::ForeignAddresses;
 use crate::resources::Resources;
 use crate::{ForeignAddress, Severity};
 use hearth_executor::{ExecutorInput, LocalState};
@@ -91,22 +88,5 @@ impl Resources {
             fx.events.note(now, Severity::Info, "address-conflict-ended", id, text);
         }
         (*known != reasons).then_some(ExecutorInput::ForeignAddresses(reasons))
-    }
-}
-
-impl Agreement {
-    /// Stores this node's foreign addresses, and reports them to every peer.
-    pub(crate) fn publish_foreign_addresses(&mut self, cluster: &mut Cluster, addresses: ForeignAddresses) {
-        cluster.store_foreign_report(&cluster.local.clone(), addresses);
-        for peer in self.channels.keys().cloned().collect::<Vec<_>>() {
-            self.send_foreign_report(cluster, &peer);
-        }
-    }
-
-    /// Sends this node's foreign addresses to `peer`, unless it has never had any.
-    pub(crate) fn send_foreign_report(&mut self, cluster: &Cluster, peer: &NodeName) {
-        if let Some(addresses) = cluster.connectivity.foreign.of(&cluster.local) {
-            self.send_to(cluster, peer, &PeerMessage::ForeignAddresses(addresses.clone()));
-        }
     }
 }

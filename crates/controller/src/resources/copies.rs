@@ -9,7 +9,7 @@
 //! which all others read when they hear of the promotion.
 
 use crate::agreement::Agreement;
-use crate::agreement::message::{Known, Notice, PeerMessage};
+use crate::agreement::message::{Known, Notice, PeerMessage, applied_position};
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::resources::Resources;
@@ -267,7 +267,7 @@ impl Resources {
         for held in std::mem::take(&mut self.notices.held) {
             let waits = match held.is_told {
                 true => !self.attributes.are_agreed(cluster, now),
-                false => cluster.known() < held.notice.known,
+                false => applied_position(cluster) < held.notice.known,
             };
             if waits && now < held.since + AGREED_WITHIN {
                 self.notices.held.push(held);
@@ -310,7 +310,7 @@ impl Resources {
             if !self.attributes.are_agreed(cluster, now) && now < asked.since + AGREED_WITHIN {
                 return false;
             }
-            asked.notice.known = cluster.known();
+            asked.notice.known = applied_position(cluster);
         }
         let mut missing = asked.missing.take().unwrap_or_else(|| {
             let copies = cluster.ledger.record().map(|record| copies(cluster, record, &asked.notice.of));
@@ -334,7 +334,7 @@ impl Resources {
         }
         let Asked { missing, answers: (known, last_at), .. } = &self.notices.asked[at];
         missing.as_ref().is_some_and(BTreeMap::is_empty)
-            && (cluster.known() >= *known || now >= *last_at + AGREED_WITHIN)
+            && (applied_position(cluster) >= *known || now >= *last_at + AGREED_WITHIN)
     }
 
     /// Delivers notifications that can be merged to the local instance, if it is running. Each comes with its sender.
@@ -406,7 +406,7 @@ impl Resources {
 
 impl Notices {
     fn answer(&mut self, cluster: &Cluster, agreement: &mut Agreement, to: &NodeName, notice: &Notice) {
-        let (run, number, known) = (notice.run, notice.number, cluster.known());
+        let (run, number, known) = (notice.run, notice.number, applied_position(cluster));
         if *to == cluster.local {
             return self.take_answer(cluster, to, (run, number), known);
         }

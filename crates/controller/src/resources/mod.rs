@@ -1,19 +1,22 @@
 //! This node's executor: what it is told, and what becomes of its orders.
 
 mod addresses;
-mod adoption;
+pub(crate) mod adoption;
 pub(crate) mod copies;
 mod merged;
 pub(crate) mod node_attributes;
 
 use crate::Severity;
+use crate::alerts::facts::alert_local_failure;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::resources::copies::Notices;
 use crate::resources::node_attributes::Told;
-use hearth_cib::{Entry, Record, Report, ReportKind};
-use hearth_executor::{Context, Executor, ExecutorInput, ExecutorOutput, NoteKind, OutgoingReport, Policy, Rights};
-use hearth_ledger::SpentAssignments;
+use hearth_cib::{Record, ReportKind};
+use hearth_control::WaitView;
+use hearth_executor::{
+    Context, Executor, ExecutorInput, ExecutorOutput, LocalState, NoteKind, OutgoingReport, Policy, Rights,
+};
 use hearth_types::{Admission, EpochName, Incarnation, NodeName, ResourceId, ResourceSpec, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,110 +88,63 @@ impl Resources {
     }
 }
 
-impl Cluster {
-    pub(crate) fn executor_policy(&self) -> Policy {
-        Policy { stop_all_on_loss: true, lifetime: Some(self.lifetime()) }
-    }
-
-    pub(crate) fn as_entry(&self, report: &OutgoingReport) -> Entry {
-        Entry::Report(Report {
-            node: self.local.clone(),
-            incarnation: self.incarnation,
-            number: report.number,
-            resource: report.resource.clone(),
-            upto: report.upto,
-            what: report.what.clone(),
-            wall_ms: self.failed_at.get(&report.resource).copied().filter(|_| report.what.is_failure()),
-        })
-    }
-
-    /// Notes the wall time of a new report of a failure, so that the report keeps it however often it is repeated.
-    pub(crate) fn note_failure_time(&mut self, now: Timestamp, report: &OutgoingReport) {
-        let Some(boot) = self.boot_wall_ms.filter(|_| report.what.is_failure()) else { return };
-        let record = self.ledger.record();
-        self.failed_at.retain(|resource, _| record.is_none_or(|record| record.spec(resource).is_some()));
-        self.failed_at.insert(report.resource.clone(), boot.saturating_add(now.0 / 1_000_000));
-    }
-
-    /// Among more than two a report is decided without this node's disk: what it gives back is written here first
-    /// (R-TAKE-1). True if that has to stand in the outputs before the report is handed in: to another
-    /// node, as our own proposal is written together with it.
-    pub(crate) fn note_spent(&mut self, report: &OutgoingReport) -> bool {
-        if !self.is_many() || !report.spends() {
-            return false;
-        }
-        let Some(record) = self.ledger.record() else { return false };
-        let (epoch, mut spent) = self
-            .ledger
-            .spent_assignments()
-            .filter(|(epoch, _)| record.descends_from(epoch))
-            .unwrap_or_else(|| (record.epoch.clone(), SpentAssignments::new()));
-        spent.retain(|id, _| record.spec(id).is_some());
-        let newest = spent.entry(report.resource.clone()).or_insert(report.upto);
-        *newest = report.upto.max(*newest);
-        self.ledger.set_spent_assignments(&epoch, &spent);
-        !self.ledger.is_dc()
-    }
-
-    /// What a resource does follows from what was decided for its group.
-    pub(crate) fn cause_of(&self, fx: &Effects, resource: Option<&ResourceId>) -> Option<crate::EventId> {
-        let record = self.ledger.record()?;
-        let (group, _) = record.model.resource(resource?)?;
-        fx.events.latest_of(group.id.as_str())
-    }
+pub(crate) fn executor_policy(cluster: &Cluster) -> Policy {
+    Policy { stop_all_on_loss: true, lifetime: Some(cluster.lifetime()) }
 }
 
-impl Effects {
-    pub(crate) fn note_executor(&mut self, cluster: &Cluster, now: Timestamp, mut note: hearth_executor::Note) {
-        if note.kind == NoteKind::FoundRunning && cluster.adoptions.is_under_way() {
-            (note.kind, note.text) = (NoteKind::Adopted, "found running; it is left running for adoption".into());
-        }
-        self.alerts.alert_local_failure(cluster, now, &note);
-        let (severity, name) = match note.kind {
-            NoteKind::Starting => (Severity::Info, "resource-starting"),
-            NoteKind::Started => (Severity::Info, "resource-started"),
-            NoteKind::Stopping => (Severity::Info, "resource-stopping"),
-            NoteKind::Stopped => (Severity::Info, "resource-stopped"),
-            NoteKind::StopForced => (Severity::Warning, "stop-forced"),
-            NoteKind::Adopted => (Severity::Info, "resource-adopted"),
-            NoteKind::FoundRunning => (Severity::Warning, "resource-found"),
-            NoteKind::ProbeFailed => (Severity::Error, "probe-failed"),
-            NoteKind::StartFailed => (Severity::Error, "start-failed"),
-            NoteKind::StopFailed => (Severity::Error, "stop-failed"),
-            NoteKind::MonitorFailed => (Severity::Error, "monitor-failed"),
-            NoteKind::StartCancelled => (Severity::Warning, "start-cancelled"),
-            NoteKind::Reloaded => (Severity::Info, "resource-reloaded"),
-            NoteKind::ReloadFailed => (Severity::Warning, "resource-reload-failed"),
-            NoteKind::Sent => (Severity::Info, "resource-sent"),
-            NoteKind::MigrationFailed => (Severity::Error, "migration-failed"),
-            NoteKind::AddressDisturbed => (Severity::Warning, "address-disturbed"),
-            NoteKind::AddressRepaired => (Severity::Info, "address-repaired"),
-            NoteKind::AddressExpired => (Severity::Warning, "address-expired"),
-            NoteKind::RightsEnded => (Severity::Error, "rights-ended"),
-        };
-        let subject = note.resource.as_ref().map_or_else(|| cluster.local.to_string(), ToString::to_string);
-        let mut text = match &note.resource {
-            // The cause says who goes on instead.
-            None if note.kind == NoteKind::RightsEnded && cluster.ledger.has_no_epoch() => {
-                format!(
-                    "{} may serve nothing until it is let in again: addresses are taken away at once",
-                    cluster.local
-                )
-            }
-            Some(resource) => format!("{resource}: {}", note.text),
-            None => note.text,
-        };
-        if !text.ends_with('.') {
-            text.push('.');
-        }
-        let before = self.events.set_cause(None);
-        let cause = before.or_else(|| cluster.cause_of(self, note.resource.as_ref()));
-        // What was decided before this run began follows from what this node has learned since (section 8).
-        let cause = cause.or_else(|| self.events.latest_of(cluster.local.as_str()));
-        self.events.set_cause(cause);
-        self.events.note(now, severity, name, subject, text);
-        self.events.set_cause(before);
+/// What a resource does follows from what was decided for its group.
+pub(crate) fn cause_of(cluster: &Cluster, fx: &Effects, resource: Option<&ResourceId>) -> Option<crate::EventId> {
+    let record = cluster.ledger.record()?;
+    let (group, _) = record.model.resource(resource?)?;
+    fx.events.latest_of(group.id.as_str())
+}
+
+pub(crate) fn note_executor(fx: &mut Effects, cluster: &Cluster, now: Timestamp, mut note: hearth_executor::Note) {
+    if note.kind == NoteKind::FoundRunning && cluster.adoptions.is_under_way() {
+        (note.kind, note.text) = (NoteKind::Adopted, "found running; it is left running for adoption".into());
     }
+    alert_local_failure(&mut fx.alerts, cluster, now, &note);
+    let (severity, name) = match note.kind {
+        NoteKind::Starting => (Severity::Info, "resource-starting"),
+        NoteKind::Started => (Severity::Info, "resource-started"),
+        NoteKind::Stopping => (Severity::Info, "resource-stopping"),
+        NoteKind::Stopped => (Severity::Info, "resource-stopped"),
+        NoteKind::StopForced => (Severity::Warning, "stop-forced"),
+        NoteKind::Adopted => (Severity::Info, "resource-adopted"),
+        NoteKind::FoundRunning => (Severity::Warning, "resource-found"),
+        NoteKind::ProbeFailed => (Severity::Error, "probe-failed"),
+        NoteKind::StartFailed => (Severity::Error, "start-failed"),
+        NoteKind::StopFailed => (Severity::Error, "stop-failed"),
+        NoteKind::MonitorFailed => (Severity::Error, "monitor-failed"),
+        NoteKind::StartCancelled => (Severity::Warning, "start-cancelled"),
+        NoteKind::Reloaded => (Severity::Info, "resource-reloaded"),
+        NoteKind::ReloadFailed => (Severity::Warning, "resource-reload-failed"),
+        NoteKind::Sent => (Severity::Info, "resource-sent"),
+        NoteKind::MigrationFailed => (Severity::Error, "migration-failed"),
+        NoteKind::AddressDisturbed => (Severity::Warning, "address-disturbed"),
+        NoteKind::AddressRepaired => (Severity::Info, "address-repaired"),
+        NoteKind::AddressExpired => (Severity::Warning, "address-expired"),
+        NoteKind::RightsEnded => (Severity::Error, "rights-ended"),
+    };
+    let subject = note.resource.as_ref().map_or_else(|| cluster.local.to_string(), ToString::to_string);
+    let mut text = match &note.resource {
+        // The cause says who goes on instead.
+        None if note.kind == NoteKind::RightsEnded && cluster.ledger.has_no_epoch() => {
+            format!("{} may serve nothing until it is let in again: addresses are taken away at once", cluster.local)
+        }
+        Some(resource) => format!("{resource}: {}", note.text),
+        None => note.text,
+    };
+    if !text.ends_with('.') {
+        text.push('.');
+    }
+    let before = fx.events.set_cause(None);
+    let cause = before.or_else(|| cause_of(cluster, fx, note.resource.as_ref()));
+    // What was decided before this run began follows from what this node has learned since (section 8).
+    let cause = cause.or_else(|| fx.events.latest_of(cluster.local.as_str()));
+    fx.events.set_cause(cause);
+    fx.events.note(now, severity, name, subject, text);
+    fx.events.set_cause(before);
 }
 
 impl Resources {
@@ -287,5 +243,14 @@ impl Resources {
     fn is_missed(&self, resource: &ResourceId) -> bool {
         let is_address = self.guarded.iter().any(|spec| spec.id == *resource && spec.address().is_some());
         is_address && self.executor.local_state(resource) == hearth_executor::LocalState::Stopped
+    }
+
+    pub(crate) fn everything_held_is_known(&self) -> bool {
+        self.executor.held().iter().all(|id| self.executor.local_state(id) != LocalState::Unknown)
+    }
+
+    pub(crate) fn wait_views(&self) -> Vec<WaitView> {
+        let waiting = self.waiting.iter();
+        waiting.map(|(id, reason)| WaitView { resource: id.to_string(), reason: reason.clone() }).collect()
     }
 }

@@ -4,13 +4,13 @@
 
 use crate::Severity;
 use crate::cluster::Cluster;
+use crate::cluster::quorum::Protocol;
 use crate::effects::Effects;
-use crate::peers::quorum::Protocol;
 use hearth_cib::{Entry, MemberState, Record, VOTERS_MAX};
 use hearth_config::Config;
 use hearth_ledger::Relation;
 use hearth_membership::{Liveness, Params, PeerView};
-use hearth_types::{Incarnation, NodeName, ResourceId, Timestamp};
+use hearth_types::{EpochName, Incarnation, NodeName, ResourceId, Timestamp};
 use hearth_wire::Heartbeat;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -295,5 +295,14 @@ impl Cluster {
             }
             self.unlisted.not_named_by.insert(from.clone(), now);
         }
+    }
+
+    /// The record of a node that has no epoch: the resources of its own files, none of them wanted.
+    pub(crate) fn empty_shadow(&self) -> Option<Record> {
+        let name = EpochName { number: 0, founder: self.local.clone(), nonce: 0 };
+        let mut record = Record::found(name, Vec::new());
+        let index = record.applied.next();
+        record.apply(index, &self.resources_entry(self.config.cluster.nodes.clone())).ok()?;
+        Some(record)
     }
 }

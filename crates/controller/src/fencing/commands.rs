@@ -13,32 +13,30 @@ use hearth_membership::Liveness;
 use hearth_types::{Admission, NodeName, Timestamp};
 use std::collections::BTreeSet;
 
-impl Cluster {
-    /// Another machine of ha.cf; else why not.
-    fn other(&self, name: &str) -> Result<NodeName, Reply> {
-        let node = NodeName::new(name);
-        if node == self.local {
-            let help = "run it on another node";
-            return Err(refused(format!("{node} is this node itself"), Some(help), false));
-        }
-        // One that ha.cf names no more can still be in the way by what is agreed.
-        let agreed = self.record().is_some_and(|record| record.nodes.contains_key(&node));
-        if !agreed && !self.config.cluster.nodes.contains(&node) {
-            let known: Vec<&str> = self.config.cluster.nodes.iter().map(NodeName::as_str).collect();
-            return Err(refused(format!("there is no node {node}; there are: {}", known.join(", ")), None, false));
-        }
-        Ok(node)
+/// Another machine of ha.cf; else why not.
+fn other(cluster: &Cluster, name: &str) -> Result<NodeName, Reply> {
+    let node = NodeName::new(name);
+    if node == cluster.local {
+        let help = "run it on another node";
+        return Err(refused(format!("{node} is this node itself"), Some(help), false));
     }
+    // One that ha.cf names no more can still be in the way by what is agreed.
+    let agreed = cluster.record().is_some_and(|record| record.nodes.contains_key(&node));
+    if !agreed && !cluster.config.cluster.nodes.contains(&node) {
+        let known: Vec<&str> = cluster.config.cluster.nodes.iter().map(NodeName::as_str).collect();
+        return Err(refused(format!("there is no node {node}; there are: {}", known.join(", ")), None, false));
+    }
+    Ok(node)
+}
 
-    /// The admission under which the record calls a node lost, or unclean though it was never let in.
-    fn lost_under(&self, node: &NodeName) -> Option<Admission> {
-        let known = self.record()?.nodes.get(node)?;
-        (known.member == MemberState::Lost || known.is_unclean_outside()).then_some(known.admission)
-    }
+/// The admission under which the record calls a node lost, or unclean though it was never let in.
+fn lost_under(cluster: &Cluster, node: &NodeName) -> Option<Admission> {
+    let known = cluster.record()?.nodes.get(node)?;
+    (known.member == MemberState::Lost || known.is_unclean_outside()).then_some(known.admission)
+}
 
-    fn is_unclean_outside(&self, node: &NodeName) -> bool {
-        self.record().and_then(|record| record.nodes.get(node)).is_some_and(NodeRecord::is_unclean_outside)
-    }
+fn is_unclean_outside(cluster: &Cluster, node: &NodeName) -> bool {
+    cluster.record().and_then(|record| record.nodes.get(node)).is_some_and(NodeRecord::is_unclean_outside)
 }
 
 impl Fencing {
@@ -62,7 +60,7 @@ impl Fencing {
             return Err(refused(reason, Some(&help), false));
         }
         fx.events.record_cause(now, Severity::Info, "ordered", &node, format!("Ordered: fence {node} by {by}."));
-        let admission = cluster.lost_under(&node).filter(|_| cluster.is_many());
+        let admission = lost_under(cluster, &node).filter(|_| cluster.is_many());
         self.fence_at_once(cluster, now, &node, admission);
         self.ordered.entry(node).or_default().push((token, now));
         Ok(())
@@ -84,7 +82,7 @@ impl Fencing {
         (token, name): (u64, &str),
         by: &str,
     ) -> Result<(), Reply> {
-        let node = cluster.other(name)?;
+        let node = other(cluster, name)?;
         if !cluster.members.is_alive(&node) || !record.is_admitted(&node) {
             let help = "`hearth status` says why";
             return Err(refused(
@@ -111,7 +109,7 @@ impl Fencing {
         token: u64,
         name: &str,
     ) {
-        let node = match cluster.other(name) {
+        let node = match other(cluster, name) {
             Ok(node) => node,
             Err(answer) => return fx.reply(token, answer, false),
         };
@@ -165,33 +163,31 @@ impl Fencing {
     }
 }
 
-impl Lease {
-    /// The other node of that name, if it has been silent for long enough to count as lost; else the answer to the person.
-    pub(crate) fn other_that_is_silent(
-        &self,
-        cluster: &Cluster,
-        now: Timestamp,
-        name: &str,
-    ) -> Result<NodeName, Reply> {
-        let node = cluster.other(name)?;
-        let (members, lost_at) = (&cluster.members, cluster.members.lost_at(&node));
-        let is_unheard = members.peer(&node).is_some_and(|peer| peer.liveness == Liveness::NeverSeen);
-        if is_unheard && now < members.silent_until(&node) {
-            let reason = format!("{node} has not been heard since this node started, and may still be booting");
-            let help = format!("try again in {} s", lost_at.since(now).as_millis().div_ceil(1000));
-            return Err(refused(reason, Some(&help), false));
-        }
-        if members.is_alive(&node) || now < lost_at {
-            let help = "to stop it, run `hearth stop` there".to_owned();
-            return Err(refused(format!("{node} is not off: its heartbeats arrive"), Some(&help), false));
-        }
-        if self.is_cut_off(cluster) {
-            let help = "plug in a heartbeat link first";
-            let reason = format!("no interface of this node has a carrier, so it cannot tell whether {node} is off");
-            return Err(refused(reason, Some(help), false));
-        }
-        Ok(node)
+/// The other node of that name, if it has been silent for long enough to count as lost; else the answer to the person.
+pub(crate) fn other_that_is_silent(
+    lease: &Lease,
+    cluster: &Cluster,
+    now: Timestamp,
+    name: &str,
+) -> Result<NodeName, Reply> {
+    let node = other(cluster, name)?;
+    let (members, lost_at) = (&cluster.members, cluster.members.lost_at(&node));
+    let is_unheard = members.peer(&node).is_some_and(|peer| peer.liveness == Liveness::NeverSeen);
+    if is_unheard && now < members.silent_until(&node) {
+        let reason = format!("{node} has not been heard since this node started, and may still be booting");
+        let help = format!("try again in {} s", lost_at.since(now).as_millis().div_ceil(1000));
+        return Err(refused(reason, Some(&help), false));
     }
+    if members.is_alive(&node) || now < lost_at {
+        let help = "to stop it, run `hearth stop` there".to_owned();
+        return Err(refused(format!("{node} is not off: its heartbeats arrive"), Some(&help), false));
+    }
+    if lease.is_cut_off(cluster) {
+        let help = "plug in a heartbeat link first";
+        let reason = format!("no interface of this node has a carrier, so it cannot tell whether {node} is off");
+        return Err(refused(reason, Some(help), false));
+    }
+    Ok(node)
 }
 
 impl Fencing {
@@ -208,7 +204,7 @@ impl Fencing {
         for (node, result) in std::mem::take(&mut self.ended) {
             self.drills.remove(&node);
             let how = "its fence device confirmed it, ordered by hand".to_owned();
-            if result.is_ok() && cluster.is_many() && cluster.lost_under(&node).is_some() {
+            if result.is_ok() && cluster.is_many() && lost_under(cluster, &node).is_some() {
                 let off = self.off(cluster, &node, how, None);
                 agreement.submit(cluster, off.into_iter().collect());
             }
@@ -288,13 +284,13 @@ impl Fencing {
         node: NodeName,
         by: &str,
     ) -> Result<Wish, Reply> {
-        if cluster.lost_under(&node).is_none() {
+        if lost_under(cluster, &node).is_none() {
             let reason = format!("{node} is not lost in the cluster state, so its groups stay there");
             return Err(refused(reason, Some("see `hearth status`"), false));
         }
         let (request, how) = (requests.next_request(cluster), format!("confirmed by {by}"));
         let wire = cluster.record().map_or(0, |record| record.wire_version);
-        let needed = if cluster.is_unclean_outside(&node) { CLEAN_WHEN_OFF_FROM } else { FENCED_FROM };
+        let needed = if is_unclean_outside(cluster, &node) { CLEAN_WHEN_OFF_FROM } else { FENCED_FROM };
         let entry = self.off(cluster, &node, how.clone(), Some(request.clone()));
         let Some(entry) = entry.filter(|_| needed == FENCED_FROM || wire >= needed) else {
             let reason = format!("protocol version {wire} is in use, and this needs {needed}");

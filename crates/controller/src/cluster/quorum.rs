@@ -164,4 +164,32 @@ impl Cluster {
         };
         self.admissions = record.nodes.iter().map(admission).collect();
     }
+
+    /// Who is heard by a majority of voters is there, though the DC itself may not hear it.
+    pub(crate) fn is_there(&self, name: &NodeName) -> bool {
+        self.members.is_alive(name) || (self.is_many() && self.is_alive_for_majority(name))
+    }
+
+    /// All other machines, also those that only what is agreed names, and ha.cf here does not: others may hear them.
+    pub(crate) fn others(&self) -> impl Iterator<Item = &NodeName> {
+        let named = &self.config.cluster.nodes;
+        let record = self.ledger.record().filter(|record| record.node_order != *named);
+        let unlisted = record.into_iter().flat_map(|record| &record.node_order);
+        let unlisted = unlisted.filter(|name| !named.contains(name) && **name != self.local);
+        self.members.peers().map(|(name, _)| name).chain(unlisted)
+    }
+
+    /// `the peer` or its like, for the middle of a sentence.
+    pub(crate) fn whom_it_needs(&self) -> String {
+        self.only_other().map_or_else(|| "the other nodes".to_owned(), |other| other.to_string())
+    }
+
+    pub(crate) fn waits_for(&self) -> String {
+        let others = self.config.cluster.nodes.iter().filter(|name| **name != self.local);
+        let silent: Vec<&str> = others.filter(|name| !self.members.is_alive(name)).map(NodeName::as_str).collect();
+        match silent[..] {
+            [] => "the nodes are joining".to_owned(),
+            _ => format!("no heartbeat from {}; start hearthd there, or check the heartbeat links", silent.join(", ")),
+        }
+    }
 }

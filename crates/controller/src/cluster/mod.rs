@@ -1,14 +1,34 @@
 //! What a node knows, in one place: its files, what it has heard of the others, and what is agreed. Every part may read it and
 //! ask it; nothing here decides. Who writes it: `peers` what was heard, `agreement` what is agreed, `admin` the files.
 
+pub(crate) mod address_names;
+mod addresses;
+pub(crate) mod adoption;
+mod boot;
+pub(crate) mod connectivity;
+pub(crate) mod foreign_addresses;
 mod graph;
+pub(crate) mod heartbeat;
+pub(crate) mod node_list;
+pub(crate) mod paths;
+mod proposals;
+pub(crate) mod quorum;
+mod reports;
+pub(crate) mod rollback;
+mod settings;
+mod shutdown;
+pub(crate) mod signs_of_life;
+pub(crate) mod storage_health;
+pub(crate) mod unmanaged;
+pub(crate) mod vouches;
+pub(crate) mod wire_version;
 
-use crate::peers::adoption::Adoptions;
-use crate::peers::connectivity::Connectivity;
-use crate::peers::node_list::Unlisted;
-use crate::peers::rollback::RollbackDetector;
-use crate::peers::vouches::Revoked;
-use crate::peers::wire_version::WireVersions;
+use crate::cluster::adoption::Adoptions;
+use crate::cluster::connectivity::Connectivity;
+use crate::cluster::node_list::Unlisted;
+use crate::cluster::rollback::RollbackDetector;
+use crate::cluster::vouches::Revoked;
+use crate::cluster::wire_version::WireVersions;
 use hearth_cib::Record;
 use hearth_config::Config;
 use hearth_ledger::Ledger;
@@ -44,7 +64,7 @@ pub(crate) struct Cluster {
     /// The record with everything that this DC has proposed and that is not decided yet.
     pub pending_record: Option<Record>,
     pub disk_failed: Option<String>,
-    pub writes: crate::peers::storage_health::Writes,
+    pub writes: crate::cluster::storage_health::Writes,
     pub ticket: u64,
     /// Everything written up to this ticket is durable.
     pub durable_ticket: u64,

@@ -2,8 +2,10 @@
 //! work (R-WIRE-8).
 
 use crate::cluster::Cluster;
-use hearth_config::Medium;
-use hearth_types::{LinkId, NodeName};
+use crate::effects::Effects;
+use crate::effects::event::Severity;
+use hearth_config::{Medium, kept_paths};
+use hearth_types::{LinkId, NodeName, Timestamp};
 use hearth_wire::{Channel, Segment};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -105,6 +107,27 @@ impl Cluster {
         let is_theirs = |address| copy != SegmentKind::Again && self.is_address_of(node, address);
         let lines = lines_to(&self.config.cluster.media, is_theirs).into_iter();
         lines.filter(|position| !(spared && self.is_line(*position))).map(|position| LinkId(position as u8)).collect()
+    }
+
+    /// Links keep what is known of them under their new numbers: nobody is late or lost because a line moved.
+    pub(crate) fn change_media(&mut self, fx: &mut Effects, now: Timestamp, before: &[Medium], gone: &[IpAddr]) {
+        let after = &self.config.cluster.media;
+        let link = |position: usize| LinkId(position as u8);
+        let moved = kept_paths(before, after, gone).into_iter().map(|(from, to)| (link(from), link(to))).collect();
+        self.members.renumber(&moved);
+        let troubles = std::mem::take(&mut self.media_trouble);
+        for (position, medium) in after.iter().enumerate() {
+            let known = before.iter().position(|other| other == medium);
+            let trouble = known.and_then(|known| troubles.get(&(known as u8)));
+            self.media_trouble.extend(trouble.map(|trouble| (position as u8, trouble.clone())));
+        }
+        let new = after.iter().filter(|medium| !before.contains(medium)).map(|medium| format!("{medium} is new"));
+        let left = before.iter().filter(|medium| !after.contains(medium)).map(|medium| format!("{medium} is gone"));
+        let changed: Vec<String> = new.chain(left).collect();
+        if !changed.is_empty() {
+            let text = format!("Heartbeat media changed: {}.", changed.join(", "));
+            fx.events.note(now, Severity::Info, "media-changed", self.local.clone(), text);
+        }
     }
 }
 

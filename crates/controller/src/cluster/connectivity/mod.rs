@@ -8,7 +8,7 @@ mod scripts;
 mod table;
 
 use crate::Carrier;
-use crate::peers::foreign_addresses::ForeignReports;
+use crate::cluster::foreign_addresses::ForeignReports;
 use address_checks::Wire;
 use awaited::AwaitedInterfaces;
 pub(crate) use awaited::Predecessors;

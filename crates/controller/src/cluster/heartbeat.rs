@@ -2,8 +2,8 @@
 
 use crate::Severity;
 use crate::cluster::Cluster;
+use crate::cluster::wire_version::RefusedPackets;
 use crate::effects::Effects;
-use crate::peers::wire_version::RefusedPackets;
 use hearth_config::Medium;
 use hearth_types::{LinkId, MessageNumber, NodeName, Timestamp};
 use hearth_wire::{Heartbeat, NodeStatus};
@@ -106,6 +106,11 @@ impl Cluster {
     /// Whether more or fewer ping targets are reached than our newest heartbeat says.
     pub(crate) fn has_news_of_pings(&self, now: Timestamp) -> bool {
         self.connectivity.pings(now, self.config.cluster.timing.deadping).0 != self.said_pings
+    }
+
+    /// When that machine was last heard, if it ever was in this run.
+    pub(crate) fn heard_at(&self, node: &NodeName) -> Option<Timestamp> {
+        self.members.peer(node).map(|view| view.last_heard_at).filter(|at| *at > Timestamp::ZERO)
     }
 }
 

@@ -1,9 +1,11 @@
 //! Which nodes are adopting, and what the DC must decide before a group that they found is theirs (R-TAKE-14).
 
 use crate::cluster::Cluster;
+use crate::effects::Effects;
+use crate::effects::event::Severity;
 use hearth_cib::{Record, ResourceState};
 use hearth_graph::{MAINTENANCE_ATTRIBUTE, Management};
-use hearth_types::{GroupId, GroupSpec, Incarnation, NodeName, ResourceSpec};
+use hearth_types::{GroupId, GroupSpec, Incarnation, NodeName, ResourceSpec, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -154,5 +156,17 @@ impl Cluster {
             )),
         }
         notes
+    }
+
+    /// Begins to adopt if that was requested and the node has never been a member. `has_run`: an earlier daemon of this
+    /// boot has left resources running.
+    pub(crate) fn begin_adoption(&mut self, fx: &mut Effects, now: Timestamp, is_requested: bool, has_run: bool) {
+        let is_new = !has_run && self.record().is_none() && self.ledger.given_up().is_empty();
+        if is_new && (is_requested || self.config.graph.is_in_maintenance()) {
+            self.adoptions.local = Some(Phase::Joining);
+        } else if is_requested {
+            let text = "--adopt has no effect, because this node has been a member of a cluster.".to_owned();
+            fx.events.note(now, Severity::Info, "adopt-ignored", self.local.clone(), text);
+        }
     }
 }
