@@ -3,9 +3,11 @@
 use crate::cluster::Cluster;
 use crate::cluster::address_names::names;
 use crate::cluster::quorum::Protocol;
+use crate::effects::Effects;
+use crate::epoch::EpochState;
 use crate::epoch::proofs::holder_is_late;
-use crate::epoch::{EpochState, Turn};
 use crate::later::is_large;
+use crate::lease::Lease;
 use crate::resources::Resources;
 use crate::{Output, Severity};
 use hearth_cib::MemberState;
@@ -68,15 +70,22 @@ fn waits_for_silence(cluster: &Cluster, peer: &NodeName) -> bool {
 
 impl EpochState {
     /// Keeps the driver asking the wire for what may have to be taken without its old owner's word.
-    pub(crate) fn ask_wire(&mut self, turn: &mut Turn<'_>) {
+    pub(crate) fn ask_wire(
+        &mut self,
+        cluster: &Cluster,
+        resources: &Resources,
+        lease: &Lease,
+        fx: &mut Effects,
+        now: Timestamp,
+    ) {
         // What the disk holds up is judged again when that is back.
-        let decided = turn.cluster.ledger.is_sole() && turn.lease.confirmed && !turn.cluster.is_held_up();
-        let late = peer_is_late(turn.cluster, turn.now) && !decided;
-        let needed = &turn.resources.needs_wire;
+        let decided = cluster.ledger.is_sole() && lease.confirmed && !cluster.is_held_up();
+        let late = peer_is_late(cluster, now) && !decided;
+        let needed = &resources.needs_wire;
         let wanted: Cow<'_, BTreeSet<ResourceId>> = match late {
             true => {
-                let held = turn.lease.held_addresses(turn.resources);
-                let others = turn.resources.guarded.iter().map(|spec| &spec.id).filter(|id| !held.contains(*id));
+                let held = lease.held_addresses(resources);
+                let others = resources.guarded.iter().map(|spec| &spec.id).filter(|id| !held.contains(*id));
                 Cow::Owned(needed.iter().chain(others).cloned().collect())
             }
             false => Cow::Borrowed(needed),
@@ -84,36 +93,50 @@ impl EpochState {
         if *wanted != self.asked_wire {
             self.asks.retain(|resource, _| wanted.contains(resource));
             self.asked_wire = wanted.into_owned();
-            turn.fx.out.push(Output::AskWire { resources: self.asked_wire.iter().cloned().collect() });
+            fx.out.push(Output::AskWire { resources: self.asked_wire.iter().cloned().collect() });
         }
-        let silent = turn.cluster.peer().filter(|peer| late || waits_for_silence(turn.cluster, peer));
+        let silent = cluster.peer().filter(|peer| late || waits_for_silence(cluster, peer));
         // Refused packets count only while their address answers (R-MEM-6).
-        let is_refused = |peer: &NodeName| turn.cluster.members.refused_of(peer, turn.now).is_some();
+        let is_refused = |peer: &NodeName| cluster.members.refused_of(peer, now).is_some();
         let peers: BTreeSet<NodeName> =
-            silent.or_else(|| turn.cluster.only_other().filter(is_refused)).into_iter().collect();
+            silent.or_else(|| cluster.only_other().filter(is_refused)).into_iter().collect();
         if peers != self.probed_peers {
             self.probed_peers.clone_from(&peers);
-            self.peer_asked_since = (!peers.is_empty()).then_some(turn.now);
+            self.peer_asked_since = (!peers.is_empty()).then_some(now);
             self.peer_answered.clear();
-            let nodes = peers.iter().map(|peer| (peer.clone(), turn.cluster.addresses_to_ask(peer))).collect();
-            turn.fx.out.push(Output::ProbePeer { nodes });
+            let nodes = peers.iter().map(|peer| (peer.clone(), cluster.addresses_to_ask(peer))).collect();
+            fx.out.push(Output::ProbePeer { nodes });
         }
     }
 
-    pub(crate) fn take_wire_answer(&mut self, turn: &mut Turn<'_>, resource: ResourceId, hardware: String) {
+    pub(crate) fn take_wire_answer(
+        &mut self,
+        cluster: &Cluster,
+        fx: &mut Effects,
+        now: Timestamp,
+        resource: ResourceId,
+        hardware: String,
+    ) {
         let claimed = |peer: &PeerView| peer.last_heartbeat.as_ref().is_some_and(|it| names(&it.gated, &resource));
-        let gated = turn.cluster.members.peers().any(|(_, peer)| claimed(peer));
+        let gated = cluster.members.peers().any(|(_, peer)| claimed(peer));
         // Three in a row are lost by chance, nine are not, and nothing else shows that the kernel of a frozen machine has it.
-        let counts_from = if gated { turn.now } else { turn.now + turn.cluster.silence() * 2 };
+        let counts_from = if gated { now } else { now + cluster.silence() * 2 };
         self.answered(counts_from, &resource, &hardware);
-        if !turn.cluster.ledger.has_no_epoch() {
-            self.tell_answer(turn, &resource, &hardware);
+        if !cluster.ledger.has_no_epoch() {
+            self.tell_answer(cluster, fx, now, &resource, &hardware);
         }
     }
 
     /// Says once that an address cannot be taken because somebody has it who should not.
-    fn tell_answer(&mut self, turn: &mut Turn<'_>, resource: &ResourceId, hardware: &str) {
-        let who = match holder_of(turn.cluster, turn.now, resource) {
+    fn tell_answer(
+        &mut self,
+        cluster: &Cluster,
+        fx: &mut Effects,
+        now: Timestamp,
+        resource: &ResourceId,
+        hardware: &str,
+    ) {
+        let who = match holder_of(cluster, now, resource) {
             Some((_, true)) => return,
             Some((holder, false)) => format!("{holder}, or another machine ({hardware}), still"),
             None => format!("Another machine ({hardware})"),
@@ -121,7 +144,7 @@ impl EpochState {
         let Some(ask) = self.asks.get_mut(resource).filter(|ask| !ask.told) else { return };
         ask.told = true;
         let text = format!("{who} uses the address {resource}: it is not started here while that lasts.");
-        turn.fx.events.note(turn.now, Severity::Warning, "wire-answered", resource, text);
+        fx.events.note(now, Severity::Warning, "wire-answered", resource, text);
     }
 
     /// Fifty times a second, for as long as nobody may take them, the wire is asked for these: only silence that becomes long

@@ -9,7 +9,7 @@ use crate::agreement::Agreement;
 use crate::agreement::message::PeerMessage;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
-use crate::epoch::{EpochState, Turn};
+use crate::epoch::EpochState;
 use crate::resources::Resources;
 use hearth_cib::Record;
 use hearth_executor::LocalState;
@@ -45,18 +45,23 @@ pub(crate) fn say_that_nothing_runs(
 impl EpochState {
     /// The other one goes on alone already and starts nothing before it knows what runs here; to be let in, this node would
     /// have to write.
-    pub(crate) fn say_idle(&mut self, turn: &mut Turn<'_>, peer: &NodeName) {
-        let Some(view) = turn.cluster.members.peer(peer).filter(|view| view.is_alive()) else { return };
+    pub(crate) fn say_idle(
+        &mut self,
+        cluster: &Cluster,
+        agreement: &mut Agreement,
+        resources: &Resources,
+        peer: &NodeName,
+    ) {
+        let Some(view) = cluster.members.peer(peer).filter(|view| view.is_alive()) else { return };
         let theirs =
             view.last_heartbeat.as_ref().filter(|it| it.status == NodeStatus::Active).and_then(|it| it.epoch.clone());
         let run = view.incarnation;
-        let has_looked =
-            (turn.resources.shadow_probed || turn.resources.probes_done) && !turn.resources.executor.holds_anything();
-        if theirs.is_none() || theirs.as_ref() == turn.cluster.ledger.epoch() || !has_looked || self.idle_told == run {
+        let has_looked = (resources.shadow_probed || resources.probes_done) && !resources.executor.holds_anything();
+        if theirs.is_none() || theirs.as_ref() == cluster.ledger.epoch() || !has_looked || self.idle_told == run {
             return;
         }
         self.idle_told = run;
-        say_that_nothing_runs(turn.agreement, turn.cluster, peer, theirs);
+        say_that_nothing_runs(agreement, cluster, peer, theirs);
     }
 }
 

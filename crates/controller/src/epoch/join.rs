@@ -2,14 +2,16 @@
 //! section 7).
 
 use crate::Severity;
-use crate::agreement::REPEAT;
 use crate::agreement::message::PeerMessage;
+use crate::agreement::{Agreement, REPEAT};
 use crate::alerts::alert_alone;
 use crate::cluster::Cluster;
+use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
 use crate::epoch::split_brain::OtherSide;
 use crate::epoch::voters::{learners_here, may_found};
-use crate::epoch::{EpochState, Turn, Waiting};
+use crate::epoch::{EpochState, Waiting};
+use crate::lease::Lease;
 use crate::resources::Resources;
 use hearth_cib::Record;
 use hearth_ledger::{Join, LedgerMessage, is_learner_of};
@@ -21,6 +23,30 @@ use std::time::Duration;
 pub(super) const SPLIT_TOLD_WITHIN: Duration = Duration::from_secs(2);
 
 impl EpochState {
+    /// Founds or rejoins an epoch if this node needs one. Returns false if it is in no condition to act.
+    pub(crate) fn seek_epoch(
+        &mut self,
+        cluster: &mut Cluster,
+        resources: &mut Resources,
+        lease: &mut Lease,
+        fx: &mut Effects,
+        now: Timestamp,
+    ) -> bool {
+        self.waiting = None;
+        let is_stopping = cluster.shutdown.is_some() && self.resigned.is_none();
+        if is_stopping || cluster.disk_failed.is_some() || lease.is_suspended() {
+            return false;
+        }
+        self.come_back_in(cluster, resources, lease, fx, now);
+        self.give_up_empty_epoch(cluster, resources, lease, fx, now);
+        if let Some(refusal) = cluster.own_refusal() {
+            self.waiting = Some(Waiting::new(refusal));
+            return false;
+        }
+        self.found(cluster, now);
+        true
+    }
+
     /// Founds the first epoch with those who are there, if nobody remembers one.
     pub(crate) fn found(&mut self, cluster: &mut Cluster, now: Timestamp) {
         if !cluster.ledger.has_no_epoch() {
@@ -53,70 +79,90 @@ impl EpochState {
     /// An end of the epoch without us was decided, though this run does not leave: an earlier run had asked for it, or the
     /// other machine had taken us for gone. Who does not vote of two machines, or is not the machine that the record
     /// knows, takes no part: it asks to be let in.
-    pub(crate) fn come_back_in(&mut self, turn: &mut Turn<'_>) {
-        let left_out = !turn.cluster.ledger.has_no_epoch() && !turn.cluster.ledger.takes_part();
-        let heard = || turn.cluster.members.peers().find(|(_, peer)| peer.is_alive()).map(|(name, _)| name.clone());
-        let Some(peer) =
-            turn.cluster.peer().or_else(|| heard().filter(|_| turn.cluster.is_many())).filter(|_| left_out)
-        else {
+    pub(crate) fn come_back_in(
+        &mut self,
+        cluster: &mut Cluster,
+        resources: &mut Resources,
+        lease: &mut Lease,
+        fx: &mut Effects,
+        now: Timestamp,
+    ) {
+        let left_out = !cluster.ledger.has_no_epoch() && !cluster.ledger.takes_part();
+        let heard = || cluster.members.peers().find(|(_, peer)| peer.is_alive()).map(|(name, _)| name.clone());
+        let Some(peer) = cluster.peer().or_else(|| heard().filter(|_| cluster.is_many())).filter(|_| left_out) else {
             return;
         };
         let text = format!("{peer} continued without this node, which now rejoins.");
-        turn.fx.events.record_cause(turn.now, Severity::Warning, "left-out", turn.cluster.local.clone(), text);
-        let other = OtherSide { peer: &peer, since: turn.now, is_rival: false };
-        self.abandon_epoch(turn, other);
+        fx.events.record_cause(now, Severity::Warning, "left-out", cluster.local.clone(), text);
+        let other = OtherSide { peer: &peer, since: now, is_rival: false };
+        self.abandon_epoch(cluster, resources, lease, fx, now, other);
         // It was agreed on, so there were no two sides.
         self.split = None;
     }
 
     /// Asks the DC that this heartbeat names; its sender if that DC is not heard, or there is none.
-    pub(super) fn ask_to_join(&mut self, turn: &mut Turn<'_>, heartbeat: &Heartbeat) {
+    pub(super) fn ask_to_join(
+        &mut self,
+        cluster: &mut Cluster,
+        agreement: &mut Agreement,
+        resources: &Resources,
+        fx: &mut Effects,
+        now: Timestamp,
+        heartbeat: &Heartbeat,
+    ) {
         // What this node ran must be known before it is let in: it has probed everything, or says what may run.
-        if !turn.resources.shadow_probed || is_bystander(turn.cluster, heartbeat) {
+        if !resources.shadow_probed || is_bystander(cluster, heartbeat) {
             return;
         }
         // What the split cost is told with the request; a stop that hangs is not waited for.
         if let Some(split) = self.split.clone() {
-            if turn.now.since(split.lost_at) < SPLIT_TOLD_WITHIN {
+            if now.since(split.lost_at) < SPLIT_TOLD_WITHIN {
                 return;
             }
             if !split.told {
-                let overlap = turn.now.since(split.since);
-                self.tell_overlap(turn, &split.peer, overlap);
+                let overlap = now.since(split.since);
+                self.tell_overlap(cluster, fx, now, &split.peer, overlap);
             }
         }
-        let dc = heartbeat.dc.as_ref().filter(|dc| turn.cluster.is_many() && **dc != heartbeat.from);
-        let asked = dc.filter(|dc| turn.cluster.members.is_alive(dc)).unwrap_or(&heartbeat.from);
+        let dc = heartbeat.dc.as_ref().filter(|dc| cluster.is_many() && **dc != heartbeat.from);
+        let asked = dc.filter(|dc| cluster.members.is_alive(dc)).unwrap_or(&heartbeat.from);
         let is_relayed = dc.is_some_and(|dc| dc != asked);
         // A relayed request could overtake the report that this node is adopting, and the DC would make it stop everything.
-        if (is_relayed && turn.cluster.adoptions.is_under_way()) || !self.asked_to_join.take_turn(asked, turn.now) {
+        if (is_relayed && cluster.adoptions.is_under_way()) || !self.asked_to_join.take_turn(asked, now) {
             return;
         }
-        let may_run: Vec<ResourceId> = turn.resources.held();
+        let may_run: Vec<ResourceId> = resources.held();
         let join = Join {
-            identity: turn.cluster.ledger.identity(),
-            incarnation: turn.cluster.incarnation,
+            identity: cluster.ledger.identity(),
+            incarnation: cluster.incarnation,
             may_run,
-            number_seen: turn.cluster.ledger.number_seen(),
+            number_seen: cluster.ledger.number_seen(),
             overlap_ms: self.overlap_to_tell.map(|span| span.as_millis() as u64),
-            given_up: turn.cluster.ledger.given_up().to_vec(),
+            given_up: cluster.ledger.given_up().to_vec(),
         };
         if is_relayed {
             let message = Box::new(PeerMessage::Ledger(Box::new(LedgerMessage::Join(join))));
-            let relay = PeerMessage::Relay { origin: turn.cluster.local.clone(), message };
-            turn.agreement.send_to(turn.cluster, asked, &relay);
+            let relay = PeerMessage::Relay { origin: cluster.local.clone(), message };
+            agreement.send_to(cluster, asked, &relay);
         } else {
-            turn.cluster.ledger.ask_to_join(asked, join);
+            cluster.ledger.ask_to_join(asked, join);
         }
     }
 
-    pub(crate) fn take_join(&mut self, turn: &mut Turn<'_>, from: &NodeName, join: Join) {
-        turn.cluster.ledger.saw_number(join.number_seen);
+    pub(crate) fn take_join(
+        &mut self,
+        cluster: &mut Cluster,
+        lease: &Lease,
+        fx: &mut Effects,
+        now: Timestamp,
+        from: &NodeName,
+        join: Join,
+    ) {
+        cluster.ledger.saw_number(join.number_seen);
         // Who waited for that word is confirmed by the next heartbeat.
-        turn.fx.beat_now |= !turn.lease.confirmed;
-        let claimed = turn.cluster.members.peer(from).and_then(|peer| peer.last_heartbeat.as_ref());
-        if turn.cluster.rolled_back_from(from).is_some()
-            && claimed.is_some_and(|claimed| claimed.identity == join.identity)
+        fx.beat_now |= !lease.confirmed;
+        let claimed = cluster.members.peer(from).and_then(|peer| peer.last_heartbeat.as_ref());
+        if cluster.rolled_back_from(from).is_some() && claimed.is_some_and(|claimed| claimed.identity == join.identity)
         {
             // It asks as what it was; that it must not be it hears with our heartbeat.
             return;
@@ -124,21 +170,21 @@ impl EpochState {
         if join.may_run.is_empty() {
             self.idle.insert(from.clone(), join.incarnation);
         }
-        let Some(record) = turn.cluster.ledger.record() else { return };
+        let Some(record) = cluster.ledger.record() else { return };
         // A stop may never end, and nothing is decided while it has a vote.
-        let is_stuck = |(since, _): &(Timestamp, _)| turn.now.since(*since) >= SPLIT_TOLD_WITHIN;
+        let is_stuck = |(since, _): &(Timestamp, _)| now.since(*since) >= SPLIT_TOLD_WITHIN;
         let has_waited = join.overlap_ms.is_some() || self.still_runs.as_ref().is_some_and(is_stuck);
         let voter = record.voters.iter().find(|voter| voter.name == *from).map(|voter| voter.identity);
         let gave_up = join.given_up.contains(&record.epoch);
         match voter {
-            Some(identity) if identity == join.identity && !gave_up && !turn.cluster.is_refused(from) => {
-                turn.cluster.ledger.offer(from)
+            Some(identity) if identity == join.identity && !gave_up && !cluster.is_refused(from) => {
+                cluster.ledger.offer(from)
             }
-            Some(_) if turn.cluster.is_many() && turn.cluster.other_of_two().as_ref() != Some(from) => {
+            Some(_) if cluster.is_many() && cluster.other_of_two().as_ref() != Some(from) => {
                 _ = self.joins.insert(from.clone(), join)
             }
             Some(_) if !join.may_run.is_empty() && !has_waited => {
-                self.still_runs.get_or_insert((turn.now, join.may_run));
+                self.still_runs.get_or_insert((now, join.may_run));
             }
             Some(_) => {
                 // It is the voter's machine without the voter's state, or with a daemon that had to give it up (R-WIRE-6):
@@ -146,25 +192,18 @@ impl EpochState {
                 if self.resigned.is_none() {
                     let runs = if join.may_run.is_empty() { "runs nothing" } else { "has not stopped everything" };
                     let text = format!("{from} started without the cluster state and {runs}.");
-                    turn.fx.events.record_cause(turn.now, Severity::Warning, "resigned", from, text);
+                    fx.events.record_cause(now, Severity::Warning, "resigned", from, text);
                 }
                 self.resigned = Some(record.epoch.clone());
-                self.still_runs.get_or_insert((turn.now, Vec::new())).1 = join.may_run;
+                self.still_runs.get_or_insert((now, Vec::new())).1 = join.may_run;
             }
             None => {
                 if let Some(ms) = join.overlap_ms.filter(|_| !self.joins.contains_key(from)) {
                     let text =
                         format!("Split-brain: {from} reports that both nodes may have served for up to {ms} ms.");
-                    turn.fx.events.record_cause(turn.now, Severity::Error, "two-owners-possible", from, text.clone());
+                    fx.events.record_cause(now, Severity::Error, "two-owners-possible", from, text.clone());
                     let overlap = Duration::from_millis(ms);
-                    alert_alone(
-                        &mut turn.fx.alerts,
-                        turn.cluster,
-                        turn.now,
-                        AlertKind::SplitHealed { overlap },
-                        from,
-                        text,
-                    );
+                    alert_alone(&mut fx.alerts, cluster, now, AlertKind::SplitHealed { overlap }, from, text);
                 }
                 self.joins.insert(from.clone(), join);
             }

@@ -7,8 +7,10 @@ use crate::alerts::alert_alone;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
+use crate::epoch::EpochState;
 use crate::epoch::split_brain::OtherSide;
-use crate::epoch::{EpochState, Turn};
+use crate::lease::Lease;
+use crate::resources::Resources;
 use hearth_cib::{Entry, Record, Voter};
 use hearth_ledger::Relation;
 use hearth_types::{EpochName, NodeName, Timestamp};
@@ -120,41 +122,56 @@ impl EpochState {
     }
 
     /// An epoch that is forgotten before anything was decided in it holds nothing that a person could want back.
-    pub(super) fn give_up_empty_epoch(&mut self, turn: &mut Turn<'_>) {
-        let is_empty = turn.cluster.ledger.record().is_some_and(|record| record.node_order.is_empty());
-        let Some(gone) = is_empty.then(|| self.forgotten_by(turn.cluster)).flatten() else { return };
+    pub(super) fn give_up_empty_epoch(
+        &mut self,
+        cluster: &mut Cluster,
+        resources: &mut Resources,
+        lease: &mut Lease,
+        fx: &mut Effects,
+        now: Timestamp,
+    ) {
+        let is_empty = cluster.ledger.record().is_some_and(|record| record.node_order.is_empty());
+        let Some(gone) = is_empty.then(|| self.forgotten_by(cluster)).flatten() else { return };
         let text = format!("{} lost the cluster state before anything was decided: it is begun anew.", gone.join(", "));
-        turn.fx.events.record_cause(turn.now, Severity::Warning, "left-out", turn.cluster.local.clone(), text);
-        self.stop_by_own_record(turn);
+        fx.events.record_cause(now, Severity::Warning, "left-out", cluster.local.clone(), text);
+        self.stop_by_own_record(cluster, resources, lease, fx, now);
     }
 
     /// Two epochs can be rivals only where voters have forgotten one: the one that can never again have
     /// a majority gives way. Nobody has to compare offers, for the other one needs nothing of its voters. And who goes on
     /// alone gives way to more than one: they have the list of nodes with which there is a majority.
-    pub(super) fn meet_rival_of_many(&mut self, turn: &mut Turn<'_>, heartbeat: &Heartbeat) {
-        let Some(epoch) = turn.cluster.ledger.epoch().cloned() else { return };
+    pub(super) fn meet_rival_of_many(
+        &mut self,
+        cluster: &mut Cluster,
+        resources: &mut Resources,
+        lease: &mut Lease,
+        fx: &mut Effects,
+        now: Timestamp,
+        heartbeat: &Heartbeat,
+    ) {
+        let Some(epoch) = cluster.ledger.epoch().cloned() else { return };
         let theirs = heartbeat.epoch.as_ref().map(ToString::to_string).unwrap_or_default();
         let peer = &heartbeat.from;
         if self.forgotten.foreign.as_ref() != Some(&epoch) {
             self.forgotten.foreign = Some(epoch.clone());
             let text =
                 format!("Split-brain: {peer} belongs to another cluster state ({theirs}) than this node ({epoch}).");
-            turn.fx.events.record_cause(turn.now, Severity::Error, "split-found", peer, text);
+            fx.events.record_cause(now, Severity::Error, "split-found", peer, text);
         }
         self.forgotten.strangers.insert(peer.clone());
         // Also of two, where the other one has found a third: both sides would wait for ever.
-        let record = turn.cluster.ledger.record();
-        let why = match record.and_then(|record| self.voters_gone(turn.cluster, record)) {
+        let record = cluster.ledger.record();
+        let why = match record.and_then(|record| self.voters_gone(cluster, record)) {
             Some(gone) => format!("Most nodes have lost the cluster state {epoch} ({})", gone.join(", ")),
-            None if turn.cluster.ledger.is_sole() && heartbeat.voters.len() > 1 => {
+            None if cluster.ledger.is_sole() && heartbeat.voters.len() > 1 => {
                 format!("Only this node has the cluster state {epoch}")
             }
             None => return,
         };
         let text = format!("{why}: this node stops its groups and joins {theirs}.");
-        turn.fx.events.record_cause(turn.now, Severity::Error, "split-lost", turn.cluster.local.clone(), text);
-        let since = turn.lease.last_together.unwrap_or(self.epoch_began_at);
-        self.abandon_epoch(turn, OtherSide { peer, since, is_rival: true });
+        fx.events.record_cause(now, Severity::Error, "split-lost", cluster.local.clone(), text);
+        let since = lease.last_together.unwrap_or(self.epoch_began_at);
+        self.abandon_epoch(cluster, resources, lease, fx, now, OtherSide { peer, since, is_rival: true });
     }
 
     /// The DC: who comes over from another epoch runs what we cannot know, until it says otherwise.

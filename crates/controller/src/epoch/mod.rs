@@ -22,36 +22,17 @@ mod takeover;
 pub(crate) mod voters;
 mod waiting;
 
-use crate::agreement::Agreement;
 use crate::agreement::repeats::Repeats;
-use crate::cluster::Cluster;
-use crate::effects::Effects;
 use crate::epoch::address_probe::Ask;
 use crate::epoch::lost_epoch::LostEpochs;
 use crate::epoch::split_brain::{Met, Rival, Split};
 use crate::epoch::waiting::Waiting;
-use crate::fencing::Fencing;
-use crate::lease::Lease;
-use crate::requests::Requests;
-use crate::resources::Resources;
 use hearth_cib::Entry;
 use hearth_ledger::Join;
 use hearth_types::{EpochName, Incarnation, NodeName, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-/// What the epoch works with in one turn: the moment, and the parts before it.
-pub(crate) struct Turn<'a> {
-    pub now: Timestamp,
-    pub cluster: &'a mut Cluster,
-    pub agreement: &'a mut Agreement,
-    pub requests: &'a Requests,
-    pub resources: &'a mut Resources,
-    pub lease: &'a mut Lease,
-    pub fencing: &'a mut Fencing,
-    pub fx: &'a mut Effects,
-}
 
 /// Which epoch this node is in, what it would take to go on alone, and who wants to be let in.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

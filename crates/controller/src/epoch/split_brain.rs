@@ -2,18 +2,21 @@
 //! stops by its own record, and says for how long there may have been two owners (R-LEDGER-6).
 
 use crate::Severity;
-use crate::agreement::REPEAT;
 use crate::agreement::message::PeerMessage;
 use crate::agreement::repeats::Repeats;
+use crate::agreement::{Agreement, REPEAT};
 use crate::alerts::alert_alone;
-use crate::cluster::Shutdown;
+use crate::cluster::{Cluster, Shutdown};
+use crate::effects::Effects;
 use crate::effects::alert::AlertKind;
+use crate::epoch::EpochState;
 use crate::epoch::join::SPLIT_TOLD_WITHIN;
 use crate::epoch::lost_epoch::is_between_two;
-use crate::epoch::{EpochState, Turn};
+use crate::lease::Lease;
 use crate::requests::requests_of_this_epoch;
+use crate::resources::Resources;
 use hearth_cib::{Entry, Record};
-use hearth_ledger::{LedgerMessage, Relation, RivalOffer};
+use hearth_ledger::{LedgerMessage, RivalOffer};
 use hearth_types::{EpochName, NodeName, ResourceId, Timestamp};
 use hearth_wire::Heartbeat;
 use serde::{Deserialize, Serialize};
@@ -72,11 +75,11 @@ pub(crate) struct OtherSide<'a> {
 
 impl EpochState {
     /// Told once both have said whether they ever served at the same time.
-    fn tell_split(&mut self, turn: &mut Turn<'_>, peer: &NodeName) {
+    fn tell_split(&mut self, fx: &mut Effects, now: Timestamp, peer: &NodeName) {
         let Some(met) = self.met.as_mut().filter(|met| !met.told) else { return };
         met.told = true;
         let text = format!("Split-brain: {peer} ran alone, too ({}). One of the two nodes has to stop.", met.theirs);
-        turn.fx.events.record_cause(turn.now, Severity::Error, "split-found", peer, text);
+        fx.events.record_cause(now, Severity::Error, "split-found", peer, text);
     }
 
     pub(crate) fn take_rival(&mut self, from: &NodeName, offer: RivalOffer, echo: Option<RivalOffer>) {
@@ -94,8 +97,15 @@ impl EpochState {
         rival.echoed |= echoed;
     }
 
-    pub(super) fn tell_overlap(&mut self, turn: &mut Turn<'_>, peer: &NodeName, overlap: Duration) {
-        (self.overlap, self.overlap_at) = (Some(overlap), turn.now);
+    pub(super) fn tell_overlap(
+        &mut self,
+        cluster: &Cluster,
+        fx: &mut Effects,
+        now: Timestamp,
+        peer: &NodeName,
+        overlap: Duration,
+    ) {
+        (self.overlap, self.overlap_at) = (Some(overlap), now);
         self.overlap_to_tell = Some(overlap);
         let end = match self.split.as_mut() {
             Some(split) => {
@@ -108,84 +118,118 @@ impl EpochState {
             "There may have been a split-brain: both this node and {peer} may have served for up to {} ms. {end}.",
             overlap.as_millis()
         );
-        turn.fx.events.record_cause(turn.now, Severity::Error, "two-owners-possible", turn.cluster.local.clone(), text);
+        fx.events.record_cause(now, Severity::Error, "two-owners-possible", cluster.local.clone(), text);
     }
 
-    /// What the peer's epoch means for ours.
-    pub(crate) fn meet(&mut self, turn: &mut Turn<'_>, heartbeat: &Heartbeat, relation: Relation) {
-        match relation {
-            Relation::Same => self.meet_same(turn, heartbeat),
-            Relation::Ahead => self.meet_ahead(turn, heartbeat),
-            Relation::Behind => self.meet_behind(turn, heartbeat),
-            Relation::Rival => self.meet_rival(turn, heartbeat),
-        }
+    /// Advances the comparison with a diverged epoch, and the end of a lost split. A node that may start nothing (R-MEM-5),
+    /// cannot write or is stopping does so too: it would otherwise wait for ever for a successor that is in another epoch.
+    pub(crate) fn settle_splits(
+        &mut self,
+        cluster: &mut Cluster,
+        agreement: &mut Agreement,
+        resources: &mut Resources,
+        lease: &mut Lease,
+        fx: &mut Effects,
+        now: Timestamp,
+    ) {
+        self.go_on_with_rival(cluster, agreement, resources, lease, fx, now);
+        self.end_split(cluster, resources, fx, now);
+        self.tell_what_the_loser_ran(cluster, agreement, now);
     }
 
     /// The peer is in our epoch, or one of us has none.
-    fn meet_same(&mut self, turn: &mut Turn<'_>, heartbeat: &Heartbeat) {
+    pub(crate) fn meet_same(
+        &mut self,
+        cluster: &mut Cluster,
+        agreement: &mut Agreement,
+        resources: &Resources,
+        fx: &mut Effects,
+        now: Timestamp,
+        heartbeat: &Heartbeat,
+    ) {
         if heartbeat.epoch.is_some() {
             self.forgotten.strangers.remove(&heartbeat.from);
-            self.has_joined(turn.cluster, heartbeat);
+            self.has_joined(cluster, heartbeat);
         }
         if let Some(rival) = self.rival.take().filter(|rival| heartbeat.epoch.is_none() && !rival.won) {
             // It gave up its epoch before its last word of the comparison arrived: what it ran may still run there.
             let all = || {
-                turn.cluster
-                    .ledger
-                    .record()
-                    .map(|record| record.model.resources().map(|(_, it)| it.id.clone()).collect())
+                cluster.ledger.record().map(|record| record.model.resources().map(|(_, it)| it.id.clone()).collect())
             };
             let took_turns = rival.theirs.as_ref().is_some_and(|theirs| rival.own.took_turns(theirs));
             let running = rival.theirs.map(|theirs| theirs.running).or_else(all).unwrap_or_default();
-            self.settle_with(turn, heartbeat.from.clone(), running, took_turns);
+            self.settle_with(cluster, fx, now, heartbeat.from.clone(), running, took_turns);
         }
         // Who stops needs no epoch. But the other one may wait to hear what runs here, and a stop that fails may never end.
-        let is_stuck = |it: &Shutdown| !it.finished && turn.now.since(it.since) >= SPLIT_TOLD_WITHIN;
-        let stays = turn.cluster.shutdown.as_ref().is_none_or(is_stuck);
-        if heartbeat.epoch.is_some() && turn.cluster.ledger.has_no_epoch() && stays {
-            self.ask_to_join(turn, heartbeat);
+        let is_stuck = |it: &Shutdown| !it.finished && now.since(it.since) >= SPLIT_TOLD_WITHIN;
+        let stays = cluster.shutdown.as_ref().is_none_or(is_stuck);
+        if heartbeat.epoch.is_some() && cluster.ledger.has_no_epoch() && stays {
+            self.ask_to_join(cluster, agreement, resources, fx, now, heartbeat);
         }
     }
 
     /// The peer's epoch descends from ours: either it is on its way to us, or it goes on without us.
-    fn meet_ahead(&mut self, turn: &mut Turn<'_>, heartbeat: &Heartbeat) {
-        if heartbeat.voters.contains(&turn.cluster.local) {
+    pub(crate) fn meet_ahead(
+        &mut self,
+        cluster: &mut Cluster,
+        resources: &mut Resources,
+        lease: &mut Lease,
+        fx: &mut Effects,
+        now: Timestamp,
+        heartbeat: &Heartbeat,
+    ) {
+        if heartbeat.voters.contains(&cluster.local) {
             // Decided with us as a voter: its offer comes over the channel.
             return;
         }
-        if let Some(shutdown) = turn.cluster.shutdown.as_mut().filter(|shutdown| shutdown.finished) {
-            shutdown.leave_at = Some(turn.now);
+        if let Some(shutdown) = cluster.shutdown.as_mut().filter(|shutdown| shutdown.finished) {
+            shutdown.leave_at = Some(now);
             return;
         }
-        if self.waits_to_be_handed(turn.cluster, turn.now) {
+        if self.waits_to_be_handed(cluster, now) {
             return;
         }
         let epoch = heartbeat.epoch.as_ref().map(ToString::to_string).unwrap_or_default();
-        let (severity, then) = match turn.resources.executor.runs_anything() {
+        let (severity, then) = match resources.executor.runs_anything() {
             true => (Severity::Error, ": everything that runs here is stopped"),
             // A machine that has booted.
             false => (Severity::Info, ", which now rejoins"),
         };
         let text = format!("{} continued without this node (epoch {epoch}){then}.", heartbeat.from);
-        turn.fx.events.record_cause(turn.now, severity, "superseded", turn.cluster.local.clone(), text);
-        let silent_since = self.epoch_began_at.max(turn.now.before(turn.lease.split_bound(turn.cluster, turn.now)));
-        self.abandon_epoch(turn, OtherSide { peer: &heartbeat.from, since: silent_since, is_rival: false });
+        fx.events.record_cause(now, severity, "superseded", cluster.local.clone(), text);
+        let silent_since = self.epoch_began_at.max(now.before(lease.split_bound(cluster, now)));
+        self.abandon_epoch(
+            cluster,
+            resources,
+            lease,
+            fx,
+            now,
+            OtherSide { peer: &heartbeat.from, since: silent_since, is_rival: false },
+        );
     }
 
     /// The peer is in an epoch that ours descends from.
-    fn meet_behind(&mut self, turn: &mut Turn<'_>, heartbeat: &Heartbeat) {
-        let record = turn.cluster.ledger.record();
+    pub(crate) fn meet_behind(&mut self, cluster: &mut Cluster, now: Timestamp, heartbeat: &Heartbeat) {
+        let record = cluster.ledger.record();
         let votes = record.is_some_and(|record| record.voters.iter().any(|voter| voter.name == heartbeat.from));
-        if votes && self.offered.take_turn(&heartbeat.from, turn.now) {
-            turn.cluster.ledger.offer(&heartbeat.from);
+        if votes && self.offered.take_turn(&heartbeat.from, now) {
+            cluster.ledger.offer(&heartbeat.from);
         }
-        self.hand_over(turn.cluster, turn.now, heartbeat);
+        self.hand_over(cluster, now, heartbeat);
     }
 
-    fn meet_rival(&mut self, turn: &mut Turn<'_>, heartbeat: &Heartbeat) {
-        let Some(epoch) = turn.cluster.ledger.epoch().cloned() else { return };
-        if !is_between_two(turn.cluster, heartbeat) {
-            return self.meet_rival_of_many(turn, heartbeat);
+    pub(crate) fn meet_rival(
+        &mut self,
+        cluster: &mut Cluster,
+        resources: &mut Resources,
+        lease: &mut Lease,
+        fx: &mut Effects,
+        now: Timestamp,
+        heartbeat: &Heartbeat,
+    ) {
+        let Some(epoch) = cluster.ledger.epoch().cloned() else { return };
+        if !is_between_two(cluster, heartbeat) {
+            return self.meet_rival_of_many(cluster, resources, lease, fx, now, heartbeat);
         }
         let same = self.rival.as_ref().is_some_and(|rival| rival.own.epoch == epoch);
         if same {
@@ -195,43 +239,43 @@ impl EpochState {
         if self.met.as_ref().is_none_or(|met| (&met.own, &met.theirs) != (&epoch, &theirs)) {
             self.met = Some(Met { own: epoch.clone(), theirs, won: None, told: false });
         }
-        let weight = turn.cluster.ledger.fork_weight();
-        let running =
-            turn.cluster.ledger.record().map(|record| record.active_on(&turn.cluster.local).cloned().collect());
+        let weight = cluster.ledger.fork_weight();
+        let running = cluster.ledger.record().map(|record| record.active_on(&cluster.local).cloned().collect());
         // Who stops anyway has nothing to offer: if it won, the other side would stop as well.
-        let stays = turn.cluster.shutdown.is_none();
+        let stays = cluster.shutdown.is_none();
         // And who came up and has not gone on yet runs nothing that could be spared.
-        let serves = stays && turn.lease.confirmed;
-        let reach = turn.cluster.connectivity.carriers()
-            + u32::from(turn.cluster.connectivity.pings(turn.now, turn.cluster.config.cluster.timing.lease()).0);
+        let serves = stays && lease.confirmed;
+        let reach = cluster.connectivity.carriers()
+            + u32::from(cluster.connectivity.pings(now, cluster.config.cluster.timing.lease()).0);
         let own = RivalOffer {
             epoch,
-            node: turn.cluster.local.clone(),
-            permit: turn.cluster.ledger.record().and_then(|record| record.permit).filter(|_| serves),
+            node: cluster.local.clone(),
+            permit: cluster.ledger.record().and_then(|record| record.permit).filter(|_| serves),
             reach: if stays { reach } else { 0 },
             weight: if stays { weight } else { 0 },
             running: running.unwrap_or_default(),
-            age_ms: turn.now.since(self.epoch_began_at).as_millis() as u64,
-            idle_ms: turn
-                .lease
-                .idle_before
-                .map(|span| (span + turn.now.since(turn.cluster.members.started_at())).as_millis() as u64),
+            age_ms: now.since(self.epoch_began_at).as_millis() as u64,
+            idle_ms: lease.idle_before.map(|span| (span + now.since(cluster.members.started_at())).as_millis() as u64),
         };
         let with = heartbeat.from.clone();
         self.rival = Some(Rival { with, own, theirs: None, echoed: false, said_at: Timestamp::ZERO, won: false });
     }
 
-    pub(super) fn go_on_with_rival(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn go_on_with_rival(
+        &mut self,
+        cluster: &mut Cluster,
+        agreement: &mut Agreement,
+        resources: &mut Resources,
+        lease: &mut Lease,
+        fx: &mut Effects,
+        now: Timestamp,
+    ) {
         let Some(rival) = self.rival.as_mut() else { return };
         let peer = rival.with.clone();
-        if turn.now.since(rival.said_at) >= REPEAT || rival.said_at == Timestamp::ZERO {
-            rival.said_at = turn.now;
+        if now.since(rival.said_at) >= REPEAT || rival.said_at == Timestamp::ZERO {
+            rival.said_at = now;
             let (own, echo) = (rival.own.clone(), rival.theirs.clone());
-            turn.agreement.send_to(
-                turn.cluster,
-                &peer,
-                &PeerMessage::Ledger(Box::new(LedgerMessage::Rival { own, echo })),
-            );
+            agreement.send_to(cluster, &peer, &PeerMessage::Ledger(Box::new(LedgerMessage::Rival { own, echo })));
         }
         let Some(rival) = self.rival.as_mut() else { return };
         // Nobody stops before it holds both offers and knows that the other does too (R-LEDGER-6).
@@ -240,40 +284,54 @@ impl EpochState {
         if rival.own.beats(&theirs) {
             rival.won = true;
             // Clients may have learnt the other side's hardware address.
-            turn.fx.announce_burst = true;
-            self.settle_with(turn, peer, theirs.running, took_turns);
+            fx.announce_burst = true;
+            self.settle_with(cluster, fx, now, peer, theirs.running, took_turns);
         } else if took_turns {
             let text = format!("{peer} went on while hearthd was stopped here: this node joins it.");
-            turn.fx.events.record_cause(turn.now, Severity::Info, "took-turns", turn.cluster.local.clone(), text);
-            self.stop_by_own_record(turn);
+            fx.events.record_cause(now, Severity::Info, "took-turns", cluster.local.clone(), text);
+            self.stop_by_own_record(cluster, resources, lease, fx, now);
         } else {
-            self.tell_split(turn, &peer);
+            self.tell_split(fx, now, &peer);
             // Offers are frozen and may be under way for long: from the earlier of the two begins, as far as this side
             // can know it, and no later than the last moment together.
-            let theirs_began = turn.now.before(Duration::from_millis(theirs.age_ms));
+            let theirs_began = now.before(Duration::from_millis(theirs.age_ms));
             let began = self.epoch_began_at.min(theirs_began);
-            let since = turn.lease.last_together.map_or(began, |together| together.min(began));
+            let since = lease.last_together.map_or(began, |together| together.min(began));
             let text = format!("{peer} continues: this node stops its groups.");
-            turn.fx.events.record_cause(turn.now, Severity::Error, "split-lost", turn.cluster.local.clone(), text);
-            self.abandon_epoch(turn, OtherSide { peer: &peer, since, is_rival: true });
+            fx.events.record_cause(now, Severity::Error, "split-lost", cluster.local.clone(), text);
+            self.abandon_epoch(cluster, resources, lease, fx, now, OtherSide { peer: &peer, since, is_rival: true });
         }
     }
 
     /// This side goes on, and the other one joins it: after a split, or because one of them had stopped when the other one began.
-    fn settle_with(&mut self, turn: &mut Turn<'_>, peer: NodeName, running: Vec<ResourceId>, took_turns: bool) {
+    fn settle_with(
+        &mut self,
+        cluster: &mut Cluster,
+        fx: &mut Effects,
+        now: Timestamp,
+        peer: NodeName,
+        running: Vec<ResourceId>,
+        took_turns: bool,
+    ) {
         if took_turns && running.is_empty() {
             let text = format!("{peer} joins again: only one of the two nodes ran at a time.");
-            turn.fx.events.record_cause(turn.now, Severity::Info, "took-turns", &peer, text);
+            fx.events.record_cause(now, Severity::Info, "took-turns", &peer, text);
             return;
         }
-        self.tell_split(turn, &peer);
-        self.split_won(turn, peer, running);
+        self.tell_split(fx, now, &peer);
+        self.split_won(cluster, fx, now, peer, running);
     }
 
     /// The other side stops: what it ran may be active there until it says otherwise (R-LEDGER-6).
-    fn split_won(&mut self, turn: &mut Turn<'_>, peer: NodeName, running: Vec<ResourceId>) {
-        let unclean = turn
-            .cluster
+    fn split_won(
+        &mut self,
+        cluster: &mut Cluster,
+        fx: &mut Effects,
+        now: Timestamp,
+        peer: NodeName,
+        running: Vec<ResourceId>,
+    ) {
+        let unclean = cluster
             .record_with_pending()
             .and_then(|record| record.nodes.get(&peer))
             .is_some_and(|it| it.unclean.is_some());
@@ -282,93 +340,108 @@ impl EpochState {
             return;
         }
         let text = format!("This node continues and {peer} stops: what runs here is not touched.");
-        turn.fx.events.record_cause(turn.now, Severity::Warning, "split-won", &peer, text);
-        let local = &turn.cluster.local;
+        fx.events.record_cause(now, Severity::Warning, "split-won", &peer, text);
+        let local = &cluster.local;
         let told =
             format!("Split-brain: {peer} and {local} both ran alone. {peer} stops its groups, {local} continues.");
-        alert_alone(&mut turn.fx.alerts, turn.cluster, turn.now, AlertKind::Split, &peer, told);
+        alert_alone(&mut fx.alerts, cluster, now, AlertKind::Split, &peer, told);
         let reason = "it ran alone, too, during the split".to_owned();
         let identity =
-            turn.cluster.members.peer(&peer).and_then(|it| it.last_heartbeat.as_ref()).map(|claimed| claimed.identity);
+            cluster.members.peer(&peer).and_then(|it| it.last_heartbeat.as_ref()).map(|claimed| claimed.identity);
         let ran = !running.is_empty();
         let entry = Entry::Unclean { node: peer, reason, running, identity };
-        if !turn.cluster.propose(entry.clone()) && ran {
+        if !cluster.propose(entry.clone()) && ran {
             self.untold = Some((entry, Timestamp::ZERO));
         }
     }
 
     /// Proposes what the loser ran until the record shows it. While the loser is a voter, nothing is decided without it.
-    pub(super) fn tell_what_the_loser_ran(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn tell_what_the_loser_ran(&mut self, cluster: &mut Cluster, agreement: &mut Agreement, now: Timestamp) {
         let Some((entry, said_at)) = self.untold.as_mut() else { return };
         let is_known = |record: &Record| match &*entry {
             Entry::Unclean { node, running, .. } if record.is_unclean_with(node, running) => true,
             entry => record.clone().apply(record.applied.next(), entry).is_err(),
         };
-        let is_due = turn.now.since(*said_at) >= REPEAT && !turn.cluster.ledger.record().is_none_or(is_known);
-        if is_due && turn.agreement.submit(turn.cluster, vec![entry.clone()]) {
-            *said_at = turn.now;
+        let is_due = now.since(*said_at) >= REPEAT && !cluster.ledger.record().is_none_or(is_known);
+        if is_due && agreement.submit(cluster, vec![entry.clone()]) {
+            *said_at = now;
         }
         // A sole voter knows it at once, and a permit may clear it again in this turn.
-        if turn.cluster.ledger.record().is_none_or(is_known) {
+        if cluster.ledger.record().is_none_or(is_known) {
             self.untold = None;
         }
     }
 
     /// Gives up the own epoch: everything is stopped by the old record, then this node asks to be let in.
-    pub(super) fn abandon_epoch(&mut self, turn: &mut Turn<'_>, other: OtherSide<'_>) {
+    pub(super) fn abandon_epoch(
+        &mut self,
+        cluster: &mut Cluster,
+        resources: &mut Resources,
+        lease: &mut Lease,
+        fx: &mut Effects,
+        now: Timestamp,
+        other: OtherSide<'_>,
+    ) {
         let OtherSide { peer, since, is_rival } = other;
-        let held = !turn.resources.executor.running_addresses().is_empty() || turn.resources.executor.holds_anything();
+        let held = !resources.executor.running_addresses().is_empty() || resources.executor.holds_anything();
         // As a rival does that has founded no epoch: a tiebreaker that both reach let it go on. [ha.cf listed more here.]
-        let is_rival = is_rival || turn.lease.served_unheard_until > since;
-        if turn.cluster.has_leases() {
+        let is_rival = is_rival || lease.served_unheard_until > since;
+        if cluster.has_leases() {
             // Its lease ended before anything of it could be taken.
-        } else if held && (is_rival || turn.lease.term.holds(turn.now) && !turn.lease.is_suspended()) {
+        } else if held && (is_rival || lease.term.holds(now) && !lease.is_suspended()) {
             // Of two that went on alone also one without a right any more: what it started may still run.
-            self.split = Some(Split { since, lost_at: turn.now, peer: peer.clone(), told: false });
-        } else if is_rival && turn.lease.held_until > since {
+            self.split = Some(Split { since, lost_at: now, peer: peer.clone(), told: false });
+        } else if is_rival && lease.held_until > since {
             // It stopped before it heard of the other, for it lost its right; until then both served.
-            let overlap = turn.lease.held_until.min(turn.now).since(since);
-            self.tell_overlap(turn, peer, overlap);
-        } else if turn.lease.last_together.is_none() && turn.lease.served_until > since {
+            let overlap = lease.held_until.min(now).since(since);
+            self.tell_overlap(cluster, fx, now, peer, overlap);
+        } else if lease.last_together.is_none() && lease.served_until > since {
             // By the lease of the daemon before, while the other side may have gone on already.
-            let overlap = turn.lease.served_until.min(turn.now).since(since);
-            self.tell_overlap(turn, peer, overlap);
+            let overlap = lease.served_until.min(now).since(since);
+            self.tell_overlap(cluster, fx, now, peer, overlap);
         }
-        self.stop_by_own_record(turn);
+        self.stop_by_own_record(cluster, resources, lease, fx, now);
     }
 
     /// Gives up the own epoch and stops by its record whatever runs.
-    pub(crate) fn stop_by_own_record(&mut self, turn: &mut Turn<'_>) {
-        turn.lease.watchdog.lose(turn.resources.executor.held());
-        turn.fx.volatile_dirty = true;
-        let lost_requests = requests_of_this_epoch(turn.cluster);
+    pub(crate) fn stop_by_own_record(
+        &mut self,
+        cluster: &mut Cluster,
+        resources: &mut Resources,
+        lease: &mut Lease,
+        fx: &mut Effects,
+        now: Timestamp,
+    ) {
+        lease.watchdog.lose(resources.executor.held());
+        fx.volatile_dirty = true;
+        let lost_requests = requests_of_this_epoch(cluster);
         if !lost_requests.is_empty() {
             let text = format!("Commands given on this side of the split are lost: {}.", lost_requests.join("; "));
-            turn.fx.events.note(turn.now, Severity::Error, "requests-lost", turn.cluster.local.clone(), text);
+            fx.events.note(now, Severity::Error, "requests-lost", cluster.local.clone(), text);
         }
         // A record that was only just founded names nothing yet: then the own files say what may run here.
-        let mut shadow = turn.cluster.ledger.record().filter(|record| !record.node_order.is_empty()).cloned();
+        let mut shadow = cluster.ledger.record().filter(|record| !record.node_order.is_empty()).cloned();
         if let Some(record) = shadow.as_mut() {
             record.assignments.clear();
         }
-        turn.cluster.ledger.give_up_epoch();
-        turn.resources.shadow = shadow.or_else(|| turn.cluster.empty_shadow());
-        (turn.lease.confirmed, turn.lease.news_at) = (false, turn.now);
-        turn.cluster.pending_record = None;
+        cluster.ledger.give_up_epoch();
+        resources.shadow = shadow.or_else(|| cluster.empty_shadow());
+        (lease.confirmed, lease.news_at) = (false, now);
+        cluster.pending_record = None;
         self.rival = None;
         self.ahead_since = None;
         self.asked_to_join = Repeats::default();
-        turn.resources.shadow_probed = false;
-        turn.fx.record_changed = true;
+        resources.shadow_probed = false;
+        fx.record_changed = true;
     }
 
-    pub(super) fn end_split(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn end_split(&mut self, cluster: &Cluster, resources: &Resources, fx: &mut Effects, now: Timestamp) {
         let Some(split) = self.split.clone() else { return };
-        if turn.resources.executor.holds_anything() {
+        if resources.executor.holds_anything() {
             return;
         }
         self.split = None;
-        let overlap = turn.now.since(split.since);
-        self.tell_overlap(turn, &split.peer, overlap);
+        let overlap = now.since(split.since);
+        self.tell_overlap(cluster, fx, now, &split.peer, overlap);
     }
 }

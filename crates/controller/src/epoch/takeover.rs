@@ -4,9 +4,12 @@
 use crate::Severity;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
+use crate::epoch::EpochState;
 use crate::epoch::evidence::policy;
 use crate::epoch::waiting::{Waiting, permit_reason};
-use crate::epoch::{EpochState, Turn};
+use crate::fencing::Fencing;
+use crate::lease::Lease;
+use crate::requests::Requests;
 use hearth_cib::Entry;
 use hearth_fencer::{Decision, Situation, decide};
 use hearth_types::{NodeName, PermitKind, ResourceId, Timestamp};
@@ -21,80 +24,72 @@ struct Permit<'a> {
 }
 
 impl EpochState {
-    /// Settles splits, and founds or rejoins an epoch.
-    pub(crate) fn advance_epoch(&mut self, turn: &mut Turn<'_>) {
-        self.waiting = None;
-        // A node that may start nothing (R-MEM-5), cannot write or is stopping still settles a split: it would otherwise wait
-        // for ever for a successor that is in another epoch.
-        self.go_on_with_rival(turn);
-        self.end_split(turn);
-        self.tell_what_the_loser_ran(turn);
-        let is_stopping = turn.cluster.shutdown.is_some() && self.resigned.is_none();
-        if is_stopping || turn.cluster.disk_failed.is_some() || turn.lease.is_suspended() {
-            return;
-        }
-        self.come_back_in(turn);
-        self.give_up_empty_epoch(turn);
-        if let Some(refusal) = turn.cluster.own_refusal() {
-            self.waiting = Some(Waiting::new(refusal));
-            return;
-        }
-        self.found(turn.cluster, turn.now);
-        if let Some(peer) = turn.cluster.peer() {
-            turn.fencing.fence_unstopped_peer(turn.cluster, turn.requests, turn.lease, turn.fx, turn.now, &peer);
-        }
-    }
-
     /// Asks for the takeover decision and carries it out. Returns true if the cluster state has changed.
-    pub(crate) fn evaluate_takeover(&mut self, turn: &mut Turn<'_>) -> bool {
-        let Some(situation) = self.situation(turn.cluster, turn.lease) else { return false };
-        let evidence = self.evidence(turn.cluster, turn.lease, turn.fencing, situation, turn.now);
-        let decision = decide(policy(turn.cluster), situation, &evidence, turn.now);
-        match (decision, turn.cluster.only_other()) {
+    pub(crate) fn evaluate_takeover(
+        &mut self,
+        cluster: &mut Cluster,
+        requests: &Requests,
+        lease: &mut Lease,
+        fencing: &mut Fencing,
+        fx: &mut Effects,
+        now: Timestamp,
+    ) -> bool {
+        let Some(situation) = self.situation(cluster, lease) else { return false };
+        let evidence = self.evidence(cluster, lease, fencing, situation, now);
+        let decision = decide(policy(cluster), situation, &evidence, now);
+        match (decision, cluster.only_other()) {
             (Decision::Wait { reason, until }, peer) => {
                 let waiting = match peer.filter(|_| situation != Situation::Reboot) {
-                    Some(peer) => Waiting::for_reason(turn.cluster, turn.lease, turn.now, &peer, reason),
-                    None => Waiting::after_reboot(turn.cluster, turn.lease, turn.now, reason),
+                    Some(peer) => Waiting::for_reason(cluster, lease, now, &peer, reason),
+                    None => Waiting::after_reboot(cluster, lease, now, reason),
                 };
                 self.waiting = waiting.map(|waiting| Waiting { until, ..waiting }).or(self.waiting.take());
             }
             (Decision::Fence, Some(peer)) => {
-                let is_deferred = turn.fencing.rests_for(turn.cluster, turn.requests, &peer);
-                let reason = turn.fencing.start_fencing(turn.cluster, turn.requests, turn.lease, turn.now, &peer);
+                let is_deferred = fencing.rests_for(cluster, requests, &peer);
+                let reason = fencing.start_fencing(cluster, requests, lease, now, &peer);
                 self.waiting = Some(Waiting { says_way_out: !is_deferred, ..Waiting::new(reason) });
             }
             (Decision::Fence, None) => {}
             (Decision::Permit { evidence, kind, uncleared }, Some(peer)) => {
-                let reason = permit_reason(turn.cluster, turn.fencing, turn.now, &peer, (evidence, kind));
+                let reason = permit_reason(cluster, fencing, now, &peer, (evidence, kind));
                 if situation == Situation::Reboot {
-                    resume_alone(turn, Some(reason).filter(|_| kind != PermitKind::Unfenced));
+                    resume_alone(cluster, lease, fx, now, Some(reason).filter(|_| kind != PermitKind::Unfenced));
                     return false;
                 }
                 self.waiting = uncleared.and_then(|it| Waiting::for_uncleared(&peer, it)).or(self.waiting.take());
                 let permit = Permit { peer: &peer, kind, clears_all: uncleared.is_none(), reason };
                 if situation == Situation::LostAgain {
-                    return clear_lost_peer(turn.cluster, turn.fx, turn.now, &permit);
+                    return clear_lost_peer(cluster, fx, now, &permit);
                 }
-                self.continue_alone(turn, &permit);
+                self.continue_alone(cluster, lease, fencing, fx, now, &permit);
                 return true;
             }
-            (Decision::KeepPermit | Decision::Permit { .. }, _) => resume_alone(turn, None),
+            (Decision::KeepPermit | Decision::Permit { .. }, _) => resume_alone(cluster, lease, fx, now, None),
         }
         false
     }
 
     /// Founds an epoch in which this node is the only voter (R-LEDGER-5).
-    fn continue_alone(&mut self, turn: &mut Turn<'_>, permit: &Permit<'_>) {
+    fn continue_alone(
+        &mut self,
+        cluster: &mut Cluster,
+        lease: &mut Lease,
+        fencing: &Fencing,
+        fx: &mut Effects,
+        now: Timestamp,
+        permit: &Permit<'_>,
+    ) {
         let Permit { peer, kind, reason, .. } = permit;
-        let (stored_kind, forced) = (turn.cluster.permit_to_say(*kind), forced_entry(turn.cluster, permit));
-        let weight = turn.cluster.record().map_or(0, |record| record.active_on(&turn.cluster.local).count() as u32);
+        let (stored_kind, forced) = (cluster.permit_to_say(*kind), forced_entry(cluster, permit));
+        let weight = cluster.record().map_or(0, |record| record.active_on(&cluster.local).count() as u32);
         let text = format!("Continues without {peer} ({kind}): {reason}.");
-        turn.fx.events.record_cause(turn.now, Severity::Warning, "permit", *peer, text);
+        fx.events.record_cause(now, Severity::Warning, "permit", *peer, text);
         let unclean = |reason, running, identity| Entry::Unclean { node: (*peer).clone(), reason, running, identity };
         let mut entries = vec![forced.clone()];
-        if turn.cluster.record().is_none() {
-            entries.insert(0, turn.cluster.own_configuration());
-            let unknown = not_cleared_by(turn.cluster, &forced, peer);
+        if cluster.record().is_none() {
+            entries.insert(0, cluster.own_configuration());
+            let unknown = not_cleared_by(cluster, &forced, peer);
             if !unknown.is_empty() {
                 let reason = format!("this node has no saved state and cannot tell what {peer} has mounted");
                 entries.push(unclean(reason, unknown, None));
@@ -103,20 +98,20 @@ impl EpochState {
         let still_runs = self.still_runs.take().filter(|(_, it)| *kind == PermitKind::Resigned && !it.is_empty());
         if let Some((_, running)) = still_runs {
             let reason = "it has no cluster state, and has not stopped everything".to_owned();
-            let heartbeat = turn.cluster.members.peer(peer).and_then(|it| it.last_heartbeat.as_ref());
+            let heartbeat = cluster.members.peer(peer).and_then(|it| it.last_heartbeat.as_ref());
             entries.push(unclean(reason, running, heartbeat.map(|heartbeat| heartbeat.identity)));
         }
-        let confirmation = turn.fencing.fencing_confirmation(turn.cluster, peer);
+        let confirmation = fencing.fencing_confirmation(cluster, peer);
         if let Some(how) = confirmation.filter(|_| stored_kind == PermitKind::Fenced) {
-            let known = turn.cluster.record().and_then(|record| record.nodes.get(*peer));
+            let known = cluster.record().and_then(|record| record.nodes.get(*peer));
             let admission = known.map(|node| node.admission).unwrap_or_default();
-            let upto = turn.fencing.known_at_order(peer);
+            let upto = fencing.known_at_order(peer);
             entries.push(Entry::Fenced { node: (*peer).clone(), admission, how, upto, request: None });
         }
-        turn.cluster.ledger.set_fork_weight(weight);
-        turn.cluster.ledger.set_heard_peer(false);
-        turn.cluster.ledger.force(stored_kind, entries);
-        turn.lease.confirmed = true;
+        cluster.ledger.set_fork_weight(weight);
+        cluster.ledger.set_heard_peer(false);
+        cluster.ledger.force(stored_kind, entries);
+        lease.confirmed = true;
         self.resigned = None;
     }
 
@@ -131,14 +126,14 @@ impl EpochState {
 }
 
 /// Continues the epoch in which this node ran alone before its restart (R-MEM-8, R-JOIN-2).
-fn resume_alone(turn: &mut Turn<'_>, reason: Option<String>) {
+fn resume_alone(cluster: &Cluster, lease: &mut Lease, fx: &mut Effects, now: Timestamp, reason: Option<String>) {
     let text = match reason {
         Some(reason) => format!("Continues without its peer, as before: {reason}."),
         None => "No other node was heard: this node continues without its peer, as before.".to_owned(),
     };
-    turn.lease.confirmed = true;
-    turn.fx.record_changed = true;
-    turn.fx.events.record_cause(turn.now, Severity::Info, "resumed-alone", turn.cluster.local.clone(), text);
+    lease.confirmed = true;
+    fx.record_changed = true;
+    fx.events.record_cause(now, Severity::Info, "resumed-alone", cluster.local.clone(), text);
 }
 
 /// Proposes the permit within the current epoch if it clears anything. Returns true if it does.

@@ -93,8 +93,33 @@ impl Node {
             self.cluster.ledger.saw_number(epoch.number);
         }
         let relation = self.cluster.ledger.relation(heartbeat.epoch.as_ref(), &heartbeat.lineage);
-        let (epoch, mut turn) = self.epoch_turn(now);
-        epoch.meet(&mut turn, heartbeat, relation);
+        match relation {
+            Relation::Same => self.epoch.meet_same(
+                &mut self.cluster,
+                &mut self.agreement,
+                &self.resources,
+                &mut self.fx,
+                now,
+                heartbeat,
+            ),
+            Relation::Ahead => self.epoch.meet_ahead(
+                &mut self.cluster,
+                &mut self.resources,
+                &mut self.lease,
+                &mut self.fx,
+                now,
+                heartbeat,
+            ),
+            Relation::Behind => self.epoch.meet_behind(&mut self.cluster, now, heartbeat),
+            Relation::Rival => self.epoch.meet_rival(
+                &mut self.cluster,
+                &mut self.resources,
+                &mut self.lease,
+                &mut self.fx,
+                now,
+                heartbeat,
+            ),
+        }
         if let Some(what) = self.cluster.heed_marks(heartbeat) {
             self.come_back_as_another(now, &what);
         }
@@ -149,8 +174,7 @@ impl Node {
         match message {
             PeerMessage::Ledger(message) => match *message {
                 LedgerMessage::Join(join) => {
-                    let (epoch, mut turn) = self.epoch_turn(now);
-                    epoch.take_join(&mut turn, from, join);
+                    self.epoch.take_join(&mut self.cluster, &self.lease, &mut self.fx, now, from, join);
                 }
                 LedgerMessage::Rival { own, echo } => self.epoch.take_rival(from, own, echo),
                 LedgerMessage::Found(_)
@@ -214,8 +238,7 @@ impl Node {
         // What waits in the channels was said under the old identity.
         self.agreement.channels.values_mut().for_each(|channel| channel.reset());
         if !self.cluster.ledger.has_no_epoch() {
-            let (epoch, mut turn) = self.epoch_turn(now);
-            epoch.stop_by_own_record(&mut turn);
+            self.epoch.stop_by_own_record(&mut self.cluster, &mut self.resources, &mut self.lease, &mut self.fx, now);
         }
         self.cluster.ledger.take_new_identity();
         self.cluster.rollback.named_at = self.cluster.members.next_message(now);

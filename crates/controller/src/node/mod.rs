@@ -14,7 +14,7 @@ use crate::alerts::{send_alerts, take_alert};
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::Effects;
-use crate::epoch::{EpochState, Turn};
+use crate::epoch::EpochState;
 use crate::fencing::Fencing;
 use crate::idle::{Idle, is_at_rest, keeps_its_rights};
 use crate::lease::Lease;
@@ -71,21 +71,6 @@ impl Node {
             rewriting: &self.rewriting,
             fx: &self.fx,
         }
-    }
-
-    /// The epoch, and what it works with in this turn.
-    fn epoch_turn(&mut self, now: Timestamp) -> (&mut EpochState, Turn<'_>) {
-        let turn = Turn {
-            now,
-            cluster: &mut self.cluster,
-            agreement: &mut self.agreement,
-            requests: &self.requests,
-            resources: &mut self.resources,
-            lease: &mut self.lease,
-            fencing: &mut self.fencing,
-            fx: &mut self.fx,
-        };
-        (&mut self.epoch, turn)
     }
 
     pub(crate) fn handle(&mut self, now: Timestamp, mut input: Input) {
@@ -191,8 +176,7 @@ impl Node {
             Input::AlertFinished { id, result, took } => take_alert(&mut self.fx, now, id, result, took),
             Input::WireAnswered { resource, hardware } => {
                 self.heed_answer(now, &resource, &hardware);
-                let (epoch, mut turn) = self.epoch_turn(now);
-                epoch.take_wire_answer(&mut turn, resource, hardware);
+                self.epoch.take_wire_answer(&self.cluster, &mut self.fx, now, resource, hardware);
             }
             Input::WireTrouble { resource, trouble } => self.epoch.trouble(&resource, trouble),
             Input::PeerAnswered { node, hardware } => {
@@ -324,9 +308,14 @@ impl Node {
         self.cluster.judge_signs(now, self.epoch.peer_asked_since, |cluster, peer| {
             self.fencing.fencing_confirmation(cluster, peer).is_some()
         });
-        let (epoch, mut turn) = self.epoch_turn(now);
-        epoch.advance_epoch(&mut turn);
-        if epoch.evaluate_takeover(&mut turn) {
+        let Node { cluster, agreement, requests, resources, lease, fencing, epoch, fx, .. } = self;
+        epoch.settle_splits(cluster, agreement, resources, lease, fx, now);
+        if epoch.seek_epoch(cluster, resources, lease, fx, now)
+            && let Some(peer) = cluster.peer()
+        {
+            fencing.fence_unstopped_peer(cluster, requests, lease, fx, now, &peer);
+        }
+        if epoch.evaluate_takeover(cluster, requests, lease, fencing, fx, now) {
             self.drain_ledger(now);
         }
         self.epoch.explain_waiting(&self.cluster, now);
@@ -396,8 +385,7 @@ impl Node {
         }
         if !rests || !self.idle.found {
             self.lease.guard(&self.cluster, &mut self.resources, &mut self.fx);
-            let (epoch, mut turn) = self.epoch_turn(now);
-            epoch.ask_wire(&mut turn);
+            self.epoch.ask_wire(&self.cluster, &self.resources, &self.lease, &mut self.fx, now);
             self.lease.announce(&self.resources, &mut self.fx, now);
         }
         self.agreement.poll_channels(&self.cluster, &mut self.fx, now);

@@ -204,8 +204,7 @@ impl Node {
         }
         let Some(peer) = self.cluster.peer() else { return };
         if !self.cluster.ledger.takes_part() || !could_go_on(&self.cluster, &peer) {
-            let (epoch, mut turn) = self.epoch_turn(now);
-            return epoch.say_idle(&mut turn, &peer);
+            return self.epoch.say_idle(&self.cluster, &mut self.agreement, &self.resources, &peer);
         }
         if self.resources.executor.holds_anything() {
             if makes_room(&self.resources, &self.cluster, &mut self.fx, now, &peer) {
