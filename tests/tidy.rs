@@ -96,11 +96,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// The parts of the controller, in the order of docs/architecture.md: each uses only those before it. `cluster.rs` is what
-/// `peers` know.
+/// The parts of the controller, in the order of docs/architecture.md: each uses only those before it.
 const PARTS: &[&[&str]] = &[
     &["effects", "later"],
-    &["cluster", "peers"],
+    &["cluster"],
     &["alerts"],
     &["agreement"],
     &["requests"],
@@ -110,15 +109,11 @@ const PARTS: &[&[&str]] = &[
     &["epoch"],
     &["dc"],
     &["admin"],
-    &["view"],
     &["report"],
     &["idle"],
     &["node"],
     &["start", "controller", "checkpoint", "io"],
 ];
-
-/// How many methods the whole `Node` has: each can change everything, so nobody understands one alone. Goes down only.
-const WHOLE_NODE: usize = 44;
 
 /// Crates without the standard library.
 const CORE: &[&str] = &[
@@ -491,20 +486,37 @@ fn parts_of_the_controller_use_only_those_before_them() {
     none(complaints);
 }
 
+/// Returns the identifier at the start of `text`.
+fn identifier(text: &str) -> &str {
+    &text[..text.find(|letter: char| letter != '_' && !letter.is_alphanumeric()).unwrap_or(text.len())]
+}
+
+/// A part's methods are all in its directory, and no other part can set its fields. `Effects` is the buffer that all write to.
 #[test]
-fn few_methods_reach_all_of_a_node() {
-    let (mut complaints, mut methods, folder) = (Vec::new(), 0, "crates/controller/src/");
-    for path in rust_files().into_iter().filter(|path| path.starts_with(folder)) {
-        let code = code(&read(&path));
-        let blocks = code.match_indices("\nimpl Node {").map(|(at, _)| block(&code, at));
-        let found: usize = blocks.map(|block| words(&code[block], "fn").count()).sum();
-        if found > 0 && !path[folder.len()..].starts_with("node/") {
-            complaints.push(format!("{path}: methods of the whole Node: which part owns them?"));
+fn parts_of_the_controller_own_their_state() {
+    let (mut complaints, folder) = (Vec::new(), "crates/controller/src/");
+    let part = |path: &str| identifier(&path[folder.len()..]).to_owned();
+    let paths = rust_files().into_iter().filter(|path| path.starts_with(folder));
+    let sources: Vec<(String, String)> = paths.map(|path| (path.clone(), code(&read(&path)))).collect();
+    let definition = |code: &str, name: &str| {
+        words(code, name).find(|at| code[..*at].ends_with("struct ") || code[..*at].ends_with("enum "))
+    };
+    for (path, code) in &sources {
+        for line in code.lines().filter(|line| line.starts_with("impl") && !line.contains(" for ")) {
+            let name = identifier(line.trim_end_matches(" {").rsplit(' ').next().unwrap_or_default());
+            if !sources.iter().any(|(other, code)| part(other) == part(path) && definition(code, name).is_some()) {
+                complaints.push(format!("{path}: `impl {name}` is outside the directory that defines {name}"));
+            }
         }
-        methods += found;
     }
-    if methods != WHOLE_NODE {
-        complaints.push(format!("the whole Node has {methods} methods, not {WHOLE_NODE}; fewer: write that there"));
+    let node = code(&read("crates/controller/src/node/mod.rs"));
+    let fields = &node[block(&node, definition(&node, "Node").expect("the node"))];
+    let types = fields.split(": ").map(identifier).filter(|name| !name.is_empty() && *name != "Effects");
+    assert!(types.clone().count() > 8, "the node has lost its parts");
+    for (name, (path, code)) in types.flat_map(|name| sources.iter().map(move |source| (name, source))) {
+        if definition(code, name).is_some_and(|at| words(&code[block(code, at)], "pub").next().is_some()) {
+            complaints.push(format!("{path}: {name} has a public field"));
+        }
     }
     none(complaints);
 }

@@ -16,7 +16,7 @@ impl Serialize for Controller {
 impl<'de> Deserialize<'de> for Controller {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Controller, D::Error> {
         let mut node = Box::<Node>::deserialize(deserializer)?;
-        node.cluster.ledger.join_up();
+        node.cluster.ledger_mut().join_up();
         node.dc.take_up_plans(&node.cluster);
         Ok(Controller { node })
     }

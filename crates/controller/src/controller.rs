@@ -2,7 +2,6 @@
 
 use crate::admin::reload::objections;
 use crate::agreement::message::PeerMessage;
-use crate::dc::plans::Plans;
 use crate::idle::is_slight;
 use crate::node::Node;
 use crate::report::groups::groups_started;
@@ -24,8 +23,8 @@ pub struct Controller {
 impl std::fmt::Debug for Controller {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Controller")
-            .field("local", &self.node.cluster.local)
-            .field("ledger", &self.node.cluster.ledger)
+            .field("local", self.node.cluster.local())
+            .field("ledger", self.node.cluster.ledger())
             .finish()
     }
 }
@@ -76,17 +75,17 @@ impl Controller {
 
     /// The record as far as this node has applied it; none before its first epoch.
     pub fn record(&self) -> Option<&Record> {
-        self.node.cluster.ledger.record()
+        self.node.cluster.ledger().record()
     }
 
     /// How often a heartbeat is due.
     pub fn keepalive(&self) -> Duration {
-        self.node.cluster.config.cluster.timing.keepalive
+        self.node.cluster.config().cluster.timing.keepalive
     }
 
     /// When the next one is.
     pub fn next_beat_at(&self) -> Timestamp {
-        self.node.cluster.next_keepalive_at
+        self.node.cluster.next_keepalive_at()
     }
 
     /// Whether status says of every group that it is started.
@@ -101,8 +100,8 @@ impl Controller {
 
     /// Names of all resources of which this node's files or the record speak: people have put passwords into some.
     pub fn resource_names(&self) -> impl Iterator<Item = &str> {
-        let record = self.node.cluster.ledger.record();
-        let models = record.map(|record| &*record.model).into_iter().chain([&self.node.cluster.config.resources]);
+        let record = self.node.cluster.ledger().record();
+        let models = record.map(|record| &*record.model).into_iter().chain([&self.node.cluster.config().resources]);
         let resources = models.flat_map(|model| &model.groups).flat_map(|group| &group.resources);
         let orphans = record.into_iter().flat_map(|record| record.orphans.keys());
         resources.map(|resource| &resource.id).chain(orphans).map(|id| id.as_str())
@@ -110,19 +109,19 @@ impl Controller {
 
     /// Says which resources those are: equal as long as their files are the same.
     pub fn resource_files(&self) -> (u64, Option<u64>) {
-        (self.node.cluster.digest.1, self.node.cluster.ledger.record().map(|record| record.digest))
+        (self.node.cluster.digest().1, self.node.cluster.ledger().record().map(|record| record.digest))
     }
 
     /// How many groups were looked at since the beginning, by whoever plans and by whoever acts: what decisions cost.
     pub fn looks(&self) -> u64 {
-        self.node.resources.executor.looks() + self.node.dc.plans.looked
+        self.node.resources.executor().looks() + self.node.dc.plans().looked
     }
 
     /// With the next input every group is looked at. What is decided, and when, must be the same without it; for a test that
     /// compares.
     pub fn look_at_all(&mut self) {
-        self.node.dc.plans = Plans::default();
-        self.node.resources.executor.rouse();
+        self.node.dc.reset_plans();
+        self.node.resources.executor_mut().rouse();
     }
 
     /// Whether an order is still right that was held back until a write was durable (R-LEDGER-3): to be asked behind
@@ -134,13 +133,13 @@ impl Controller {
     /// Whether this node can be written down now: nothing waits to be written, said or planned, and the epoch had no more messages
     /// than are kept. A clone of it, which another thread may write down, can be as well.
     pub fn can_be_written_down(&self) -> bool {
-        self.node.cluster.ledger.is_at_rest() && self.node.dc.can_be_taken_up(&self.node.cluster)
+        self.node.cluster.ledger().is_at_rest() && self.node.dc.can_be_taken_up(&self.node.cluster)
     }
 
     /// Whether a clone can be made, which does from there on exactly what this node does and shares nothing with it: always
     /// between two inputs, but for an epoch that had more messages than are kept. Where it says no, a clone panics.
     pub fn can_be_cloned(&self) -> bool {
-        self.node.cluster.ledger.can_be_cloned()
+        self.node.cluster.ledger().can_be_cloned()
     }
 }
 
@@ -150,13 +149,13 @@ fn would_still(view: &View<'_>, order: &Output) -> bool {
     match order {
         Output::StartOp(request) => {
             let was_asked = request.resource.address().is_some() && request.resource.wire_check;
-            let rights = view.epoch.rights(view.cluster, view.lease, view.cluster.last_wake_at);
+            let rights = view.epoch.rights(view.cluster, view.lease, view.cluster.last_wake_at());
             !was_asked && rights.start && !rights.only_again
         }
         Output::Fence { node, task: FenceTask::Off | FenceTask::Reboot, .. } => {
             // One that is turned off because something there did not stop is heard all the time.
-            let while_heard = view.fencing.fences.get(node).is_some_and(|wanted| wanted.run.is_some());
-            while_heard || view.fencing.ordered.contains_key(node) || !view.cluster.members.is_alive(node)
+            let while_heard = view.fencing.fences().get(node).is_some_and(|wanted| wanted.run.is_some());
+            while_heard || view.fencing.ordered().contains_key(node) || !view.cluster.members().is_alive(node)
         }
         _ => true,
     }

@@ -23,9 +23,16 @@ const BALLOT_MAX: u32 = 400;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Idle {
     /// By the last whole judgement.
-    pub found: bool,
+    found: bool,
     /// Before that, time alone brings nothing but beats and ticks of the gate.
-    pub until: Timestamp,
+    until: Timestamp,
+}
+
+/// Read access for the other parts.
+impl Idle {
+    pub(crate) fn found(&self) -> bool {
+        self.found
+    }
 }
 
 impl Idle {
@@ -52,19 +59,29 @@ impl Idle {
             self.end();
         }
     }
+
+    /// Records whether a full evaluation has found the node idle.
+    pub(crate) fn set_found(&mut self, is_idle: bool) {
+        self.found = is_idle;
+    }
+
+    /// Sets when time alone requires the next full evaluation.
+    pub(crate) fn set_end(&mut self, until: Timestamp) {
+        self.until = until;
+    }
 }
 
 /// Whether a node that rests has little to do with that input; `due`: what time brings next.
 pub(crate) fn is_slight(cluster: &Cluster, now: Timestamp, input: &Input, due: TimerKind) -> bool {
-    let has_stood_still = now.since(cluster.next_keepalive_at) > cluster.config.cluster.timing.keepalive / 2;
+    let has_stood_still = now.since(cluster.next_keepalive_at()) > cluster.config().cluster.timing.keepalive / 2;
     let are_few =
         |it: &Record| it.model.groups.len() <= FEW_GROUPS && it.model.resources().nth(FEW_RESOURCES).is_none();
     let is_small = || cluster.record().is_some_and(are_few);
     match input {
         _ if has_stood_still => false,
         Input::Packet { message: Message::Heartbeat(heartbeat), .. } => {
-            let before = cluster.members.peer(&heartbeat.from).and_then(|peer| peer.last_heartbeat.as_ref());
-            heartbeat.from == cluster.local || before.is_some_and(|before| says_the_same(before, heartbeat))
+            let before = cluster.members().peer(&heartbeat.from).and_then(|peer| peer.last_heartbeat.as_ref());
+            heartbeat.from == *cluster.local() || before.is_some_and(|before| says_the_same(before, heartbeat))
         }
         Input::Deadline | Input::Rhythm { .. } => due == TimerKind::Keepalive || is_small(),
         // What else comes with every beat. It may bring news, and then all groups are looked at.
@@ -84,10 +101,12 @@ fn takes_part_well(cluster: &Cluster, record: &Record, name: &NodeName) -> bool 
     let Some(known) = record.nodes.get(name) else { return false };
     let whole = known.probed && known.unclean.is_none() && unstopped(cluster, record, name).is_none();
     let agreed = known.member == MemberState::Admitted && whole;
-    if *name == cluster.local {
-        return agreed && known.incarnation == cluster.incarnation && known.identity == Some(cluster.ledger.identity());
+    if *name == *cluster.local() {
+        return agreed
+            && known.incarnation == cluster.incarnation()
+            && known.identity == Some(cluster.ledger().identity());
     }
-    let Some(peer) = cluster.members.peer(name).filter(|peer| peer.is_alive() && !peer.is_cloned()) else {
+    let Some(peer) = cluster.members().peer(name).filter(|peer| peer.is_alive() && !peer.is_cloned()) else {
         return false;
     };
     let Some(said) = peer.last_heartbeat.as_deref().filter(|_| agreed) else { return false };
@@ -99,7 +118,7 @@ fn takes_part_well(cluster: &Cluster, record: &Record, name: &NodeName) -> bool 
     known.incarnation == said.incarnation
         && known.identity == Some(said.identity)
         && said.epoch.as_ref() == Some(&record.epoch)
-        && said.digest == cluster.digest
+        && said.digest == cluster.digest()
         && said.strangers.is_none()
         && said.status == hearth_wire::NodeStatus::Active
         && !accuses(said)
@@ -110,37 +129,37 @@ fn takes_part_well(cluster: &Cluster, record: &Record, name: &NodeName) -> bool 
 /// Whether it may keep and start what it could; only the end of a lease moves on.
 pub(crate) fn keeps_its_rights(view: &View<'_>, now: Timestamp) -> bool {
     let rights = view.epoch.rights(view.cluster, view.lease, now);
-    view.resources.told_rights.is_some_and(|told| (told.keep, told.start) == (rights.keep, rights.start))
+    view.resources.told_rights().is_some_and(|told| (told.keep, told.start) == (rights.keep, rights.start))
 }
 
 /// Everything takes part as agreed, and nobody waits for anything.
 pub(crate) fn is_at_rest(view: &View<'_>) -> bool {
-    let Some(record) = view.cluster.ledger.record() else { return false };
+    let Some(record) = view.cluster.ledger().record() else { return false };
     is_well(view, record) && ledger_rests(view) && owes_nothing(view) && is_whole(view.cluster, record)
 }
 
 /// This node is as it should be.
 fn is_well(view: &View<'_>, record: &Record) -> bool {
     view.lease.rests()
-        && !view.cluster.connectivity.has_stayed()
+        && !view.cluster.connectivity().has_stayed()
         && !view.cluster.is_listening()
         && !view.cluster.cannot_write()
-        && view.cluster.shutdown.is_none()
+        && view.cluster.shutdown().is_none()
         && view.cluster.own_refusal().is_none()
-        && view.resources.probes_done
-        && view.resources.told_rights.is_some_and(|rights| rights.keep && rights.start)
-        && record.node_order == view.cluster.config.cluster.nodes
-        && record.digest == view.cluster.digest.1
+        && view.resources.probes_done()
+        && view.resources.told_rights().is_some_and(|rights| rights.keep && rights.start)
+        && record.node_order == view.cluster.config().cluster.nodes
+        && record.digest == view.cluster.digest().1
 }
 
 fn ledger_rests(view: &View<'_>) -> bool {
-    view.cluster.ledger.takes_part()
+    view.cluster.ledger().takes_part()
         && view.cluster.known_dc().is_some()
-        && !view.cluster.ledger.has_output()
-        && !view.cluster.ledger.has_undecided()
-        && !view.cluster.ledger.is_stuck()
-        && view.cluster.ledger.accepted_end().is_empty()
-        && view.agreement.without_dc_since.is_none()
+        && !view.cluster.ledger().has_output()
+        && !view.cluster.ledger().has_undecided()
+        && !view.cluster.ledger().is_stuck()
+        && view.cluster.ledger().accepted_end().is_empty()
+        && view.agreement.without_dc_since().is_none()
         && !is_led_by_witness(view.cluster)
         && !is_led_by_unstopped(view.cluster, view.requests, view.lease)
 }
@@ -153,20 +172,20 @@ fn owes_nothing(view: &View<'_>) -> bool {
         && view.requests.rests(view.fx.events.newest())
         && view.fencing.rests()
         && view.fx.alerts.rests()
-        && view.resources.attributes.attributes_rest(view.cluster)
-        && view.resources.notices.rest()
+        && view.resources.attributes().attributes_rest(view.cluster)
+        && view.resources.notices().rest()
         && view.cluster.wire_due().is_none()
         && view.epoch.rests()
         && view.node_changes.rests()
         && view.rewriting.rests()
-        && (view.dc.plans.are_made() || !view.cluster.ledger.is_dc())
-        && view.cluster.unlisted.rests(view.cluster.last_wake_at, view.cluster.config.cluster.timing.deadtime)
-        && view.cluster.leaving.is_empty()
+        && (view.dc.plans().are_made() || !view.cluster.ledger().is_dc())
+        && view.cluster.unlisted().rests(view.cluster.last_wake_at(), view.cluster.config().cluster.timing.deadtime)
+        && view.cluster.leaving().is_empty()
         && view.dc.quarantined(view.cluster).is_empty()
-        && view.resources.needs_wire.is_empty()
-        && view.epoch.asked_wire.is_empty()
-        && view.epoch.probed_peers.is_empty()
-        && view.resources.executor.unconfirmed_reports().next().is_none()
+        && view.resources.needs_wire().is_empty()
+        && view.epoch.asked_wire().is_empty()
+        && view.epoch.probed_peers().is_empty()
+        && view.resources.executor().unconfirmed_reports().next().is_none()
         && view.lease.leased_entry(view.cluster).is_none()
         && view.lease.watched_entry(view.cluster).is_none()
 }

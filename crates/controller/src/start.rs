@@ -4,11 +4,8 @@ use crate::Severity;
 use crate::admin::change_nodes::NodeChanges;
 use crate::admin::rewrite::Rewriting;
 use crate::agreement::Agreement;
-use crate::cluster::Cluster;
-use crate::cluster::connectivity::Connectivity;
-use crate::cluster::node_list::{Unlisted, founders, member_params};
-use crate::cluster::rollback::RollbackDetector;
-use crate::cluster::wire_version::WireVersions;
+use crate::cluster::node_list::founders;
+use crate::cluster::{Cluster, DaemonRun};
 use crate::dc::Dc;
 use crate::effects::Effects;
 use crate::effects::alert_queue::Alerts;
@@ -21,10 +18,8 @@ use crate::requests::Requests;
 use crate::resources::Resources;
 use hearth_config::Config;
 use hearth_ledger::Ledger;
-use hearth_membership::Members;
 use hearth_types::{Incarnation, NodeIdentity, Timestamp};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Everything that the first moment depends on; with the inputs it determines every output.
@@ -95,53 +90,7 @@ fn tell_of_start(cluster: &Cluster, fx: &mut Effects, now: Timestamp, had_state:
         (true, true) => "hearthd started; it ran without its peer before and continues.",
         (true, false) => "hearthd started; its saved state must be confirmed by another node first.",
     };
-    fx.events.note(now, Severity::Info, "started", cluster.local.clone(), text.to_owned());
-}
-
-/// What a node begins with besides its files and its ledger.
-struct Looked {
-    digest: (u64, u64),
-    incarnation: Incarnation,
-    version: String,
-    /// Whether there was a state file.
-    had_state: bool,
-}
-
-/// What a node knows before it has heard anything.
-fn known(config: Config, ledger: Ledger, looked: Looked, now: Timestamp) -> Cluster {
-    Cluster {
-        digest: looked.digest,
-        incarnation: looked.incarnation,
-        version: looked.version,
-        members: Members::new(member_params(&config, looked.incarnation), now),
-        connectivity: Connectivity::new(&config, looked.digest.1),
-        wire_versions: WireVersions::default(),
-        rollback: RollbackDetector::new(ledger.mark_at_start(), looked.had_state && config.cluster.nodes.len() > 2),
-        unlisted: Unlisted::default(),
-        heard_from: None,
-        peer_addresses: BTreeMap::new(),
-        media_trouble: BTreeMap::new(),
-        refused: BTreeMap::new(),
-        leaving: BTreeSet::new(),
-        last_wake_at: Timestamp::ZERO,
-        pending_record: None,
-        disk_failed: None,
-        writes: Default::default(),
-        ticket: 0,
-        durable_ticket: 0,
-        revoked: BTreeMap::new(),
-        admissions: BTreeMap::new(),
-        next_keepalive_at: now,
-        boot_wall_ms: None,
-        failed_at: BTreeMap::new(),
-        adoptions: Default::default(),
-        said_pings: 0,
-        shutdown: None,
-        counted_before: None,
-        local: config.cluster.local.clone(),
-        config,
-        ledger,
-    }
+    fx.events.note(now, Severity::Info, "started", cluster.local().clone(), text.to_owned());
 }
 
 /// Makes a node of its files, its state and what the daemon before it left.
@@ -169,34 +118,27 @@ pub(crate) fn begin(start: Start) -> Result<Node, StartError> {
     }
     let had_state = state.is_some();
     let mut resources = Resources::new(config.cluster.local.clone(), incarnation, now);
-    let looked = Looked { digest, incarnation, version, had_state };
-    let mut cluster = known(config, ledger, looked, now);
-    let agreement = Agreement {
-        channels: BTreeMap::new(),
-        sessions: 0,
-        next_ledger_at: now,
-        without_dc_since: None,
-        asked_at: Timestamp::ZERO,
-    };
-    let device = cluster.config.cluster.watchdog.clone();
-    cluster.counted_before = left.tiebreaker;
+    let run = DaemonRun { incarnation, version, had_state, counted_before: left.tiebreaker };
+    let mut cluster = Cluster::new(config, digest, ledger, run, now);
+    let agreement = Agreement::new(now);
+    let device = cluster.config().cluster.watchdog.clone();
     let right = FencingRight::of_note((left.may_fence, left.fencing.clone()));
     let fencing = Fencing::inherited(if ours { right } else { FencingRight::Missing });
     let mut lease = Lease::new(now, left, device, volatile_lease, confirmed);
-    let mut fx = Effects::begin(Alerts::begin(cluster.ledger.record()));
+    let mut fx = Effects::begin(Alerts::begin(cluster.ledger().record()));
     lease.recall_stop(&mut cluster, written_ago);
-    resources.shadow = cluster.empty_shadow();
+    resources.set_shadow(cluster.empty_shadow());
     // What was read back is durable.
     cluster.note_revocations(now);
     cluster.note_admissions();
     lease.give_up_unspoken(&mut cluster, &mut resources);
     tell_of_start(&cluster, &mut fx, now, had_state, confirmed || (alone && !cluster.starts_alone()));
-    cluster.begin_adoption(&mut fx, now, adopt, !lease.inherited.is_empty());
-    if let Some(members) = cluster.ledger.node_addresses() {
-        cluster.connectivity.recall_members(members);
+    cluster.begin_adoption(&mut fx, now, adopt, !lease.inherited().is_empty());
+    if let Some(members) = cluster.ledger().node_addresses() {
+        cluster.connectivity_mut().recall_members(members);
     }
-    if let Some((epoch, spent)) = cluster.ledger.spent_assignments() {
-        resources.executor.remember_spent(epoch, spent);
+    if let Some((epoch, spent)) = cluster.ledger().spent_assignments() {
+        resources.executor_mut().remember_spent(epoch, spent);
     }
     let mut node = Node {
         fx,

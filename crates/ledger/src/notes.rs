@@ -140,3 +140,54 @@ impl Ledger {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Params;
+    use hearth_types::NodeIdentity;
+    use std::time::Duration;
+
+    /// The notes as released daemons store them.
+    const STORED: [(&str, &str); 9] = [
+        ("fork-weight", "3"),
+        ("heard-other", "yes"),
+        ("hint-own-pings", r#"{"10.0.0.2":"b"}"#),
+        ("hint-peer-addresses", r#"["b",["10.0.0.2"]]"#),
+        ("hint-peer-watchdog", r#"["b",4001]"#),
+        ("hint-stopped", "yes"),
+        ("other-files", "18446744073709551615"),
+        ("spent", r#"[{"number":2,"founder":"a","nonce":9},{"db":7}]"#),
+        ("wire-given-up", "6"),
+    ];
+
+    #[test]
+    fn an_upgrade_or_downgrade_loses_no_note() {
+        let (a, b, address) = (NodeName::new("a"), NodeName::new("b"), IpAddr::from([10, 0, 0, 2]));
+        let epoch = EpochName { number: 2, founder: a.clone(), nonce: 9 };
+        let (spent, nodes) = ([("db".into(), AssignmentId(7))].into(), [(address, b.clone())].into());
+        let (fresh_identity, retry) = (NodeIdentity(1), Duration::from_secs(1));
+        let params = Params { local: a.clone(), fresh_identity, nodes: vec![a.clone()], digest: 1, retry, seed: 1 };
+        let mut ledger = Ledger::restore(params, None, &[]).unwrap();
+        ledger.set_fork_weight(3);
+        ledger.set_heard_peer(true);
+        ledger.set_node_addresses(&nodes);
+        ledger.set_peer_addresses(&b, &[address]);
+        ledger.set_peer_watchdog(&b, Some(4001));
+        ledger.set_stopped_cleanly(true);
+        ledger.set_mismatched_config(Some(u64::MAX));
+        ledger.set_spent_assignments(&epoch, &spent);
+        ledger.set_refused_version(Some(6));
+        assert_eq!(STORED.map(|(key, _)| (key, ledger.note(key).unwrap_or_default())), STORED);
+
+        assert!(ledger.has_heard_peer() && ledger.has_stopped_cleanly());
+        assert_eq!((ledger.fork_weight(), ledger.refused_version()), (3, Some(6)));
+        assert_eq!((ledger.mismatched_config(), ledger.node_addresses()), (Some(u64::MAX), Some(nodes)));
+        assert_eq!((ledger.peer_addresses(&b), ledger.peer_watchdog(&b)), ([address].into(), Some(Some(4001))));
+        assert_eq!((ledger.peer_addresses(&a), ledger.peer_watchdog(&a)), ([].into(), None));
+        assert_eq!(ledger.spent_assignments(), Some((epoch, spent)));
+
+        STORED.iter().for_each(|(key, _)| ledger.set_note(key, ""));
+        assert!(!ledger.has_heard_peer() && ledger.mismatched_config().is_none() && ledger.refused_version().is_none());
+    }
+}

@@ -181,10 +181,7 @@ impl Members {
             }
         }
         let was_gone = peer.has_gone();
-        let is_newest = peer.incarnation != Some(heartbeat.incarnation) || heartbeat.number > peer.newest;
-        if is_newest && peer.last_heartbeat.as_ref().is_some_and(|last| last.identity != heartbeat.identity) {
-            peer.vouched = None;
-        }
+        peer.check_identity(heartbeat);
         if peer.incarnation != Some(heartbeat.incarnation)
             && let Some(old) = peer.replace(heartbeat.incarnation)
         {

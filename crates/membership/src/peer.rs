@@ -220,6 +220,14 @@ impl PeerView {
         self.vouched = self.vouched.max(report.vouch);
     }
 
+    /// Forgets its vouches if this heartbeat is newer and has another identity: they were those of another voter.
+    pub(crate) fn check_identity(&mut self, heartbeat: &Heartbeat) {
+        let is_newer = self.incarnation != Some(heartbeat.incarnation) || heartbeat.number > self.newest;
+        if is_newer && self.last_heartbeat.as_ref().is_some_and(|last| last.identity != heartbeat.identity) {
+            self.vouched = None;
+        }
+    }
+
     /// Whether nobody waits for its heartbeats: it has said that it leaves, or is dead.
     pub(crate) fn has_gone(&self) -> bool {
         let leaves = self.last_heartbeat.as_ref().is_some_and(|last| last.status == NodeStatus::Leaving);

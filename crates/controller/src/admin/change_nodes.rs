@@ -78,17 +78,17 @@ impl NodeChanges {
 /// The answer to who adds a node that every ha.cf names already; a change that is done in part goes on.
 pub(crate) fn is_listed_already(cluster: &Cluster, change: &ListChange) -> Option<Reply> {
     let ListChange::Add { node, ucast } = change else { return None };
-    let agreed = cluster.ledger.record().is_some_and(|record| record.node_order.contains(node));
-    let media = &cluster.config.cluster.media;
+    let agreed = cluster.ledger().record().is_some_and(|record| record.node_order.contains(node));
+    let media = &cluster.config().cluster.media;
     let reached = |(interface, address): &(String, IpAddr)| {
         media.iter().any(|medium| {
             matches!(medium, Medium::Ucast { interface: known, peer, .. } if known == interface && peer == address)
         })
     };
-    if !agreed || !cluster.config.cluster.nodes.contains(node) || !ucast.iter().all(reached) {
+    if !agreed || !cluster.config().cluster.nodes.contains(node) || !ucast.iter().all(reached) {
         return None;
     }
-    let runs = *node == cluster.local || cluster.members.is_alive(node);
+    let runs = *node == *cluster.local() || cluster.members().is_alive(node);
     let state = if runs { "and runs" } else { "but offline: start hearthd on it" };
     let text = format!("Nothing to do: {node} is a node of this cluster already, {state}.");
     Some(Reply::Done { text, took_ms: 0, notes: Vec::new() })
@@ -132,7 +132,7 @@ fn judge_said(now: Timestamp, order: &mut Order, machines: &[NodeName]) -> Optio
 
 fn wait_for_record(cluster: &Cluster, now: Timestamp, order: &Order) -> Option<Reply> {
     let took_ms = now.since(order.since).as_millis() as u64;
-    let names: Vec<&str> = cluster.config.cluster.nodes.iter().map(NodeName::as_str).collect();
+    let names: Vec<&str> = cluster.config().cluster.nodes.iter().map(NodeName::as_str).collect();
     match &order.change {
         ListChange::Add { node, .. } => {
             let others: Vec<&str> = names.into_iter().filter(|name| *name != node.as_str()).collect();
@@ -146,7 +146,7 @@ fn wait_for_record(cluster: &Cluster, now: Timestamp, order: &Order) -> Option<R
             Some(Reply::Done { text, took_ms, notes })
         }
         ListChange::Remove { node, .. } => {
-            let record = cluster.ledger.record()?;
+            let record = cluster.ledger().record()?;
             if !record.node_order.contains(node) {
                 let text = format!("{node} is removed; the nodes are {}.", names.join(", "));
                 return Some(Reply::Done { text, took_ms, notes: Vec::new() });
@@ -160,10 +160,10 @@ fn wait_for_record(cluster: &Cluster, now: Timestamp, order: &Order) -> Option<R
 
 fn wait_for_leave(agreement: &mut Agreement, cluster: &Cluster, now: Timestamp, order: &mut Order) -> Option<Reply> {
     let node = order.change.node().clone();
-    let held = cluster.ledger.record().and_then(|record| cluster.objection_to_loss(record, &node));
+    let held = cluster.ledger().record().and_then(|record| cluster.objection_to_loss(record, &node));
     if matches!(order.change, ListChange::Add { .. }) || held.is_none() {
         // Whoever was the last to hear it must find it gone, too.
-        let settle = cluster.config.cluster.timing.deadtime / 2;
+        let settle = cluster.config().cluster.timing.deadtime / 2;
         if matches!(order.change, ListChange::Add { .. }) || now.since(order.phase_since) >= settle {
             (order.phase, order.phase_since, order.asked_at) = (Phase::Trying, now, Timestamp::ZERO);
         }
@@ -174,11 +174,11 @@ fn wait_for_leave(agreement: &mut Agreement, cluster: &Cluster, now: Timestamp, 
         let help = Some(format!("see `hearth status` there; then `hearth node remove {node}` again"));
         return Some(Reply::Failed { reason, help });
     }
-    let known = cluster.ledger.record().and_then(|record| record.nodes.get(&node));
+    let known = cluster.ledger().record().and_then(|record| record.nodes.get(&node));
     let admitted = known.is_some_and(|known| known.member == MemberState::Admitted);
     order.left = known.filter(|known| known.member == MemberState::Left).map(|it| it.incarnation).or(order.left);
-    if cluster.members.is_alive(&node) {
-        let run = cluster.members.peer(&node).and_then(|peer| peer.incarnation);
+    if cluster.members().is_alive(&node) {
+        let run = cluster.members().peer(&node).and_then(|peer| peer.incarnation);
         if order.left.is_some() && order.left != run {
             // Asked again and again, it would leave and come back for as long as somebody waits here.
             let reason = format!("{node} was stopped, but something started it again before it was removed");
@@ -211,7 +211,7 @@ impl NodeChanges {
     /// When the order that is under way here wants to be looked at again; heartbeats look at it besides.
     pub(crate) fn list_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
         let order = self.order.as_ref()?;
-        Some(order.asked_at.max(order.phase_since) + REPEAT).filter(|at| *at > cluster.last_wake_at)
+        Some(order.asked_at.max(order.phase_since) + REPEAT).filter(|at| *at > cluster.last_wake_at())
     }
 
     /// An order of somebody here begins.
@@ -251,10 +251,10 @@ impl NodeChanges {
                 false,
             ));
         }
-        let old = &cluster.config.cluster.nodes;
+        let old = &cluster.config().cluster.nodes;
         let new = change.applied_to(old);
         if let ListChange::Remove { node, .. } = &change {
-            if *node == cluster.local {
+            if *node == *cluster.local() {
                 return Err(refused(format!("{node} is this node itself"), Some("run it on another node"), false));
             }
             if !old.contains(node) && !record.node_order.contains(node) {
@@ -265,14 +265,14 @@ impl NodeChanges {
         if let Some(why) = hearth_config::list_refusal(old, &new) {
             return Err(refused(why, None, false));
         }
-        let without = |name: &&NodeName| new.contains(name) && **name != cluster.local;
+        let without = |name: &&NodeName| new.contains(name) && **name != *cluster.local();
         if let Some(name) = record.node_order.iter().filter(without).find(|name| !cluster.is_with_us(record, name)) {
             let reason = format!("{name} is offline, and its ha.cf would stay as it is");
             let help = format!("start hearthd on {name}, or `hearth node remove {name}` first");
             return Err(refused(reason, Some(&help), false));
         }
-        let asked = |name: &&NodeName| without(name) || (*name == change.node() && cluster.members.is_alive(name));
-        let speaks = |name: &NodeName| Some(cluster.members.peer(name)?.last_heartbeat.as_ref()?.versions.1);
+        let asked = |name: &&NodeName| without(name) || (*name == change.node() && cluster.members().is_alive(name));
+        let speaks = |name: &NodeName| Some(cluster.members().peer(name)?.last_heartbeat.as_ref()?.versions.1);
         let older =
             |name: &NodeName| speaks(name).filter(|newest| *newest < KNOWN_FROM).map(|newest| (name.clone(), newest));
         if let Some((name, newest)) = record.node_order.iter().filter(asked).find_map(older) {
@@ -300,7 +300,7 @@ impl NodeChanges {
         let (id, mut change, commit) = (self.tasks, asked.change.clone(), asked.commit);
         if let ListChange::Remove { node, addresses } = &mut change {
             // By what is known here, no line goes that leads to a machine that stays.
-            let others = cluster.config.cluster.nodes.iter().filter(|name| *name != node);
+            let others = cluster.config().cluster.nodes.iter().filter(|name| *name != node);
             let known: Vec<IpAddr> = others.flat_map(|name| cluster.addresses_of(name)).collect();
             addresses.retain(|address| !known.contains(address));
         }
@@ -320,7 +320,7 @@ impl NodeChanges {
     }
 
     fn answer_list(&mut self, cluster: &Cluster, agreement: &mut Agreement, from: &NodeName, asked: Asked, said: Said) {
-        if *from == cluster.local {
+        if *from == *cluster.local() {
             return self.take_list_said(from, asked.number, asked.commit, said);
         }
         agreement.send_to(
@@ -366,8 +366,8 @@ impl NodeChanges {
         now: Timestamp,
         order: &mut Order,
     ) -> Option<Reply> {
-        let names = order.change.applied_to(&cluster.config.cluster.nodes);
-        let agreed = cluster.ledger.record().map(|record| record.node_order.clone()).unwrap_or_default();
+        let names = order.change.applied_to(&cluster.config().cluster.nodes);
+        let agreed = cluster.ledger().record().map(|record| record.node_order.clone()).unwrap_or_default();
         let machines: Vec<NodeName> = names.into_iter().filter(|name| agreed.contains(name)).collect();
         let commit = order.phase == Phase::Doing;
         if let Some(answer) = judge_said(now, order, &machines) {
@@ -381,9 +381,9 @@ impl NodeChanges {
             return None;
         }
         order.asked_at = now;
-        let asked = Asked { run: cluster.incarnation, number: self.number, change: order.change.clone(), commit };
+        let asked = Asked { run: cluster.incarnation(), number: self.number, change: order.change.clone(), commit };
         for name in machines.iter().filter(|name| !order.said.contains_key(*name)) {
-            if *name == cluster.local {
+            if *name == *cluster.local() {
                 self.take_asked(cluster, agreement, name, asked.clone());
             } else {
                 agreement.send_to(cluster, name, &PeerMessage::List(asked.clone()));

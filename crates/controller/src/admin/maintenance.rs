@@ -72,18 +72,18 @@ fn subject_of(cluster: &Cluster, record: &Record, name: Option<&str>) -> Result<
 
 /// Whether this node of two could decide again if it fenced the other one.
 fn rests_before_fence(cluster: &Cluster) -> bool {
-    !cluster.is_many() && cluster.config.cluster.fencing.is_configured() && cluster.rests_all()
+    !cluster.is_many() && cluster.config().cluster.fencing.is_configured() && cluster.rests_all()
 }
 
 /// Whether nobody looks after some group: what is known of it may be over.
 pub(crate) fn rests_any(cluster: &Cluster) -> bool {
     let rests = |record: &Record| record.model.groups.iter().any(|group| record.maintenance_of(&group.id).is_some());
-    cluster.ledger.record().is_some_and(rests) || cluster.first_unmanaged().is_some_and(|it| !it.is_monitored)
+    cluster.ledger().record().is_some_and(rests) || cluster.first_unmanaged().is_some_and(|it| !it.is_monitored)
 }
 
 /// Why a group is left as it is, with the way out.
 pub(crate) fn refused_by_maintenance(cluster: &Cluster, groups: &[GroupId]) -> Option<Reply> {
-    let record = cluster.ledger.record()?;
+    let record = cluster.ledger().record()?;
     if let Some(it) = groups.iter().find_map(|group| cluster.unmanaged(record, record.model.group(group)?)) {
         return Some(refused(it.cause, Some(&format!("first {}", it.remedy)), false));
     }
@@ -94,12 +94,14 @@ pub(crate) fn refused_by_maintenance(cluster: &Cluster, groups: &[GroupId]) -> O
 
 /// What to do where a group would not move to any of `others`: to end the maintenance of one that is there, if it has one.
 pub(crate) fn way_to_move(cluster: &Cluster, others: &BTreeSet<NodeName>) -> String {
-    let mut standby = cluster.ledger.record().into_iter().flat_map(|record| record.overrides.standby.keys());
+    let mut standby = cluster.ledger().record().into_iter().flat_map(|record| record.overrides.standby.keys());
     if let Some(node) = standby.find(|node| others.contains(*node)) {
         return format!("first `hearth node online {node}`");
     }
-    let mut resting = cluster.ledger.record().into_iter().flat_map(|record| record.maintenance.nodes.keys());
-    match resting.find(|node| others.contains(*node) && (**node == cluster.local || cluster.members.is_alive(node))) {
+    let mut resting = cluster.ledger().record().into_iter().flat_map(|record| record.maintenance.nodes.keys());
+    match resting
+        .find(|node| others.contains(*node) && (**node == *cluster.local() || cluster.members().is_alive(node)))
+    {
         Some(node) => format!("first {}", way_out(&MaintenanceSubject::Node(node.clone()))),
         None => "see `hearth why GROUP`; after a failure, fix the cause, then `hearth clear`".to_owned(),
     }
@@ -107,7 +109,7 @@ pub(crate) fn way_to_move(cluster: &Cluster, others: &BTreeSet<NodeName>) -> Str
 
 /// For whoever stops a node: what no other one starts, though it has stopped here.
 pub(crate) fn kept_down(cluster: &Cluster) -> Vec<String> {
-    let Some(record) = cluster.ledger.record() else { return Vec::new() };
+    let Some(record) = cluster.ledger().record() else { return Vec::new() };
     let list = |is_one: &dyn Fn(&GroupSpec) -> bool| {
         let down = record.model.groups.iter().filter(|it| !record.assignments.contains_key(&it.id) && is_one(it));
         Some(down.map(|group| group.id.as_str()).collect::<Vec<_>>().join(", ")).filter(|list| !list.is_empty())
@@ -119,7 +121,7 @@ pub(crate) fn kept_down(cluster: &Cluster) -> Vec<String> {
         )
     });
     let failing = &cluster.failing();
-    let waits = |id: &ResourceId| record.holding_failure(failing, id, &cluster.local).is_some();
+    let waits = |id: &ResourceId| record.holding_failure(failing, id, cluster.local()).is_some();
     let has_failed = |group: &GroupSpec| group.resources.iter().any(|it| waits(&it.id));
     let failed = list(&|group| !failing.is_empty() && record.maintenance_of(&group.id).is_none() && has_failed(group));
     let failed = failed.map(|list| {
@@ -137,12 +139,12 @@ pub(crate) fn maintenance_views(cluster: &Cluster) -> Vec<MaintenanceView> {
         by: order.by.clone(),
         since_ms: order.since_ms,
     };
-    cluster.ledger.record().into_iter().flat_map(orders).map(view).collect()
+    cluster.ledger().record().into_iter().flat_map(orders).map(view).collect()
 }
 
 /// The first line of status says it: nothing else tells why a service that is down stays down.
 pub(crate) fn with_maintenance(cluster: &Cluster, (health, text): (&'static str, String)) -> (&'static str, String) {
-    let found = cluster.ledger.record().and_then(|record| {
+    let found = cluster.ledger().record().and_then(|record| {
         let (subject, order) = orders(record).next()?;
         Some((subject, order, orders(record).count() - 1))
     });
@@ -175,7 +177,7 @@ fn maintenance_asked(
 ) -> Result<(MaintenanceSubject, String), Reply> {
     // A pair whose other half is lost decides nothing before that is fenced, and that waits for the end of maintenance.
     let record = match changeable {
-        Err(_) if !asked.begins && rests_before_fence(cluster) => cluster.ledger.record(),
+        Err(_) if !asked.begins && rests_before_fence(cluster) => cluster.ledger().record(),
         other => Some(other?),
     };
     let Some(record) = record else { return Err(refused("this node is not ready".to_owned(), None, false)) };

@@ -61,7 +61,7 @@ pub(crate) fn chosen(cluster: &Cluster, record: &Record, which: &Which, here: bo
             let help = "`hearth maintenance on` keeps Hearth off it; `hearth configure role` stops all copies";
             return Err(refused(text, Some(help), false));
         }
-        if wanted && (giver == Some(&cluster.local)) == here {
+        if wanted && (giver == Some(cluster.local())) == here {
             groups.push(group.id.clone());
         }
     }
@@ -70,18 +70,18 @@ pub(crate) fn chosen(cluster: &Cluster, record: &Record, which: &Which, here: bo
 
 /// What a witness says that is to take something.
 pub(crate) fn refused_as_witness(cluster: &Cluster) -> Option<Reply> {
-    let model = &cluster.ledger.record().filter(|record| record.model.is_witness(&cluster.local))?.model;
-    let able = cluster.config.cluster.nodes.iter().filter(|node| !model.is_witness(node));
+    let model = &cluster.ledger().record().filter(|record| record.model.is_witness(cluster.local()))?.model;
+    let able = cluster.config().cluster.nodes.iter().filter(|node| !model.is_witness(node));
     let able = able.map(NodeName::as_str).collect::<Vec<_>>().join(", ");
     let help = format!("run `hearth takeover` on one of: {able}");
-    Some(refused(format!("{} is a witness and runs nothing", cluster.local), Some(&help), false))
+    Some(refused(format!("{} is a witness and runs nothing", *cluster.local()), Some(&help), false))
 }
 
 /// What events call that which a person names by a part of its name.
 pub(crate) fn subject_named(cluster: &Cluster, fx: &Effects, name: String) -> String {
     let known =
-        fx.events.latest_of(&name).is_some() || cluster.config.cluster.nodes.iter().any(|it| it.as_str() == name);
-    let found = cluster.ledger.record().filter(|_| !known).and_then(|record| find(cluster, record, &name).ok());
+        fx.events.latest_of(&name).is_some() || cluster.config().cluster.nodes.iter().any(|it| it.as_str() == name);
+    let found = cluster.ledger().record().filter(|_| !known).and_then(|record| find(cluster, record, &name).ok());
     match found {
         Some(Named::Group(group)) => group.id.to_string(),
         Some(Named::Resource(_, resource)) => resource.id.to_string(),
@@ -104,12 +104,12 @@ pub(crate) fn changeable<'a>(cluster: &'a Cluster, lease: &Lease, epoch: &EpochS
     if let Some(answer) = cluster.refused_by_disk() {
         return Err(answer);
     }
-    let Some(record) = cluster.ledger.record() else {
+    let Some(record) = cluster.ledger().record() else {
         let why = epoch.waits_for().unwrap_or("this node has not joined yet");
         let help = "wait until `hearth status` shows this node online";
         return Err(refused(format!("this node is not ready: {why}"), Some(help), true));
     };
-    if cluster.shutdown.is_some() {
+    if cluster.shutdown().is_some() {
         return Err(refused("this node is shutting down".to_owned(), None, false));
     }
     if let Some(mute) = lease.is_held_up_by(cluster) {
@@ -118,7 +118,7 @@ pub(crate) fn changeable<'a>(cluster: &'a Cluster, lease: &Lease, epoch: &EpochS
         let reason = format!("nothing can be changed now: {mute} cannot write its state");
         return Err(refused(reason, Some(&help), true));
     }
-    if !cluster.has_quorum() || !lease.confirmed {
+    if !cluster.has_quorum() || !lease.confirmed() {
         let why = epoch.waits_for().unwrap_or("the nodes are electing a coordinator (DC)");
         let help = "what runs keeps running; try again, or see `hearth status`";
         return Err(refused(format!("nothing can be changed now: {why}"), Some(help), true));
@@ -161,7 +161,7 @@ fn would_stay(
     groups: &[GroupId],
     goal: &Goal,
 ) -> Result<BTreeSet<GroupId>, Stays> {
-    let Some(mut next) = cluster.ledger.record().cloned() else { return Ok(BTreeSet::new()) };
+    let Some(mut next) = cluster.ledger().record().cloned() else { return Ok(BTreeSet::new()) };
     if let Err(rejection) = next.apply(next.applied.next(), entry) {
         return Err(Stays { reason: rejection.to_string(), help: Help::Unable(BTreeSet::new()) });
     }

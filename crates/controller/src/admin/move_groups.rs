@@ -24,7 +24,7 @@ pub(crate) fn to_move(
     }
     let node_of = |group: &GroupId| record.assignments.get(group).map(|assignment| assignment.node.clone());
     let Some(name) = name else {
-        let from = from.map(known).transpose()?.unwrap_or_else(|| cluster.local.clone());
+        let from = from.map(known).transpose()?.unwrap_or_else(|| cluster.local().clone());
         // A copy of a clone has no other node to go to.
         let is_bound = |group: &hearth_types::GroupSpec| group.preferred.last().is_some_and(NodeName::is_nobody);
         let groups = record.model.groups.iter().filter(|group| !is_bound(group) || group.preferred.len() > 2);

@@ -37,7 +37,7 @@ pub(crate) fn standby_command(
     on: bool,
     force: bool,
 ) -> Result<Command, Reply> {
-    let node = name.map_or_else(|| Ok(cluster.local.clone()), |name| super::known_node(record, name))?;
+    let node = name.map_or_else(|| Ok(cluster.local().clone()), |name| super::known_node(record, name))?;
     if record.overrides.standby.contains_key(&node) == on {
         return nothing_to_do(&format!("{node} is {} in standby", if on { "already" } else { "not" }));
     }
@@ -48,7 +48,7 @@ pub(crate) fn standby_command(
         record.assignments.iter().filter(|(_, it)| it.node == node).map(|(group, _)| group.clone()).collect();
     refused_by_maintenance(cluster, &assigned).map_or(Ok(()), Err)?;
     let is_available = |other: &NodeName| {
-        let is_online = record.is_admitted(other) && (*other == cluster.local || cluster.is_there(other));
+        let is_online = record.is_admitted(other) && (*other == *cluster.local() || cluster.is_there(other));
         let is_busy = record.overrides.standby.contains_key(other) || record.maintenance.nodes.contains_key(other);
         *other != node && is_online && !is_busy && !record.model.is_witness(other)
     };

@@ -18,7 +18,7 @@ pub(crate) fn releasing(
     by: &str,
 ) -> Result<Wish, Reply> {
     // Each node counts losses by itself and forgets them when it restarts. Only the DC's count is in force.
-    if node != cluster.local && cluster.ledger.is_dc() && flaps.quarantined(now, &node).is_none() {
+    if node != *cluster.local() && cluster.ledger().is_dc() && flaps.quarantined(now, &node).is_none() {
         let reason = format!("{node} is not quarantined");
         return Err(refused(reason, Some("see `hearth status`"), false));
     }

@@ -16,11 +16,11 @@ fn would_lose(
     peer: &PeerView,
     kept: &BTreeSet<LinkId>,
 ) -> Option<String> {
-    let warntime = cluster.config.cluster.timing.warntime;
+    let warntime = cluster.config().cluster.timing.warntime;
     let mut heard: Vec<LinkId> = peer.links.keys().copied().collect();
     // Of a peer that is late on all of them none is better than another. After a pause of this node one network may
     // have been read before the other.
-    let catching_up = cluster.members.is_catching_up(now);
+    let catching_up = cluster.members().is_catching_up(now);
     let is_fresh = |link: &LinkId| {
         let known = &peer.links[link];
         now.since(known.last_heard_at) < warntime || (catching_up && known.up)
@@ -36,8 +36,8 @@ fn would_lose(
     }
     // Of a peer with the same files as ours until now the number of links says something: one that it does not hear
     // us on must not be the one that is left.
-    let claimed = peer.last_heartbeat.as_ref().filter(|claimed| claimed.digest.0 == cluster.digest.0)?;
-    let report = claimed.peers.iter().find(|report| report.node == cluster.local)?;
+    let claimed = peer.last_heartbeat.as_ref().filter(|claimed| claimed.digest.0 == cluster.digest().0)?;
+    let report = claimed.peers.iter().find(|report| report.node == *cluster.local())?;
     let hears = report.links.count_ones() as usize;
     (!go.is_empty() && hears <= go.len()).then(|| {
         format!(
@@ -50,11 +50,11 @@ fn would_lose(
 
 /// Why a healthy peer would count as dead between two heartbeats, here or there, until it has the new files, too.
 fn objection_to_times(cluster: &Cluster, config: &Config) -> Option<String> {
-    let (old, new) = (&cluster.config.cluster.timing, &config.cluster.timing);
+    let (old, new) = (&cluster.config().cluster.timing, &config.cluster.timing);
     if (old.deadtime, old.keepalive) == (new.deadtime, new.keepalive) {
         return None;
     }
-    cluster.members.peers().filter(|(_, peer)| peer.is_alive()).find_map(|(name, peer)| {
+    cluster.members().peers().filter(|(_, peer)| peer.is_alive()).find_map(|(name, peer)| {
         let deadtime = Duration::from_millis(u64::from(peer.last_heartbeat.as_ref()?.deadtime_ms));
         // With the files of before it sends as this node did; with any, eight times in its deadtime.
         let interval = if deadtime == old.deadtime { old.keepalive } else { deadtime / 8 };
@@ -75,14 +75,14 @@ fn objection_to_times(cluster: &Cluster, config: &Config) -> Option<String> {
 pub(crate) fn objections(lease: &Lease, cluster: &Cluster, now: Timestamp, config: &Config) -> Vec<String> {
     let mut objections = objections_to_list(lease, cluster, &config.cluster.nodes);
     objections.extend(objection_to_times(cluster, config));
-    let (old, new) = (&cluster.config.cluster.media, &config.cluster.media);
+    let (old, new) = (&cluster.config().cluster.media, &config.cluster.media);
     if old == new {
         return objections;
     }
     let gone = cluster.gone_addresses(&config.cluster.nodes);
     let kept: BTreeSet<LinkId> =
         kept_paths(old, new, &gone).into_keys().map(|position| LinkId(position as u8)).collect();
-    if cluster.connectivity.links_have_carrier() && !cluster.connectivity.would_have_carrier(&config.cluster) {
+    if cluster.connectivity().links_have_carrier() && !cluster.connectivity().would_have_carrier(&config.cluster) {
         objections.push(
             "no interface of the new media has a carrier: this node would be cut off and stop its groups; plug them in \
              first"
@@ -90,7 +90,7 @@ pub(crate) fn objections(lease: &Lease, cluster: &Cluster, now: Timestamp, confi
         );
     }
     let stays = |name: &NodeName| config.cluster.nodes.contains(name);
-    let alive = cluster.members.peers().filter(|(name, peer)| peer.is_alive() && stays(name));
+    let alive = cluster.members().peers().filter(|(name, peer)| peer.is_alive() && stays(name));
     objections.extend(alive.filter_map(|(name, peer)| would_lose(cluster, now, name, peer, &kept)));
     objections
 }
@@ -99,7 +99,7 @@ pub(crate) fn objections(lease: &Lease, cluster: &Cluster, now: Timestamp, confi
 /// given up everything, or is proven to run nothing; and all others take part together, or two sides of a split could
 /// go by two lists.
 pub(crate) fn objections_to_list(lease: &Lease, cluster: &Cluster, nodes: &[NodeName]) -> Vec<String> {
-    let old = &cluster.config.cluster.nodes;
+    let old = &cluster.config().cluster.nodes;
     if old == nodes {
         return Vec::new();
     }
@@ -108,13 +108,13 @@ pub(crate) fn objections_to_list(lease: &Lease, cluster: &Cluster, nodes: &[Node
     if let Some(record) = cluster.record().filter(|record| record.node_order == nodes) {
         return gone.filter_map(|name| cluster.objection_to_loss(record, name)).collect();
     }
-    let Some(record) = cluster.ledger.record().filter(|_| lease.confirmed && cluster.has_quorum()) else {
+    let Some(record) = cluster.ledger().record().filter(|_| lease.confirmed() && cluster.has_quorum()) else {
         let why = "the list of nodes cannot change while this node has no quorum";
         return vec![format!("{why}: wait until `hearth status` shows every node online, or restart hearthd")];
     };
     let mut objections: Vec<String> = gone.filter_map(|name| cluster.objection_to_loss(record, name)).collect();
     // Who is agreed on already and not named here cannot be heard before it is.
-    let stays = |name: &&NodeName| nodes.contains(name) && old.contains(name) && **name != cluster.local;
+    let stays = |name: &&NodeName| nodes.contains(name) && old.contains(name) && **name != *cluster.local();
     objections.extend(record.node_order.iter().filter(stays).filter(|name| !cluster.is_with_us(record, name)).map(|name| {
         format!(
             "{name} is offline, and the list of nodes changes only while all nodes are online: start {name}, or remove it \

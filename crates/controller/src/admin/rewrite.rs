@@ -52,9 +52,9 @@ const TASKS: u64 = 1 << 32;
 
 /// Whether the record gets new resources from the DC alone: it places by its own file, and reads that first.
 pub(crate) fn leaves_resources_to_dc(cluster: &Cluster) -> bool {
-    let written = cluster.ledger.record().and_then(|record| record.written.as_ref());
-    let by_it = |written: &Written| written.is_new() && written.digest == cluster.config.rules.digest();
-    written.is_some_and(by_it) && !cluster.ledger.is_dc()
+    let written = cluster.ledger().record().and_then(|record| record.written.as_ref());
+    let by_it = |written: &Written| written.is_new() && written.digest == cluster.config().rules.digest();
+    written.is_some_and(by_it) && !cluster.ledger().is_dc()
 }
 
 impl Rewriting {
@@ -104,7 +104,7 @@ impl Rewriting {
         if record.written.as_ref().is_some_and(|written| written.digest != before) {
             return Err(Reply::Overtaken);
         }
-        if cluster.config.rules.digest() != before {
+        if cluster.config().rules.digest() != before {
             let reason = "resources.crm on this node is not what runs".to_owned();
             return Err(refused(reason, Some("`hearth reload` first, or put the file back"), false));
         }
@@ -156,13 +156,13 @@ impl Rewriting {
         let Some((_, _, failed)) = self.tried.as_mut().filter(|(_, task, _)| *task == id) else { return };
         *failed = Some(why.clone());
         let text = format!("resources.crm was changed for all nodes, and this one keeps its own: {why}");
-        fx.events.record_cause(now, Severity::Error, "file-kept", cluster.local.clone(), text);
+        fx.events.record_cause(now, Severity::Error, "file-kept", cluster.local().clone(), text);
     }
 
     fn rewritten(&self, cluster: &Cluster, now: Timestamp, order: &mut Order) -> Option<Reply> {
         let waited = now.since(order.since);
         let failed = |reason: String, help: &str| Some(Reply::Failed { reason, help: Some(help.to_owned()) });
-        let Some(record) = cluster.ledger.record() else {
+        let Some(record) = cluster.ledger().record() else {
             return failed("this node was cut off before it was done".to_owned(), "see `hearth timeline`");
         };
         let written = record.written.as_ref();
@@ -178,7 +178,7 @@ impl Rewriting {
         if let Some((_, _, Some(why))) = self.tried.as_ref().filter(|(digest, ..)| *digest == order.digest) {
             return failed(format!("this node keeps its file: {why}"), "mend that, then `hearth reload`");
         }
-        let runs = cluster.config.rules.digest() == order.digest && record.digest == cluster.digest.1;
+        let runs = cluster.config().rules.digest() == order.digest && record.digest == cluster.digest().1;
         if !runs && written.is_some_and(is_ours) {
             let help = "see `hearth status` and `hearth timeline`";
             return if waited >= PATIENCE {
@@ -188,12 +188,12 @@ impl Rewriting {
             };
         }
         let done_at = *order.done_at.get_or_insert(now);
-        let others = record.node_order.iter().filter(|name| **name != cluster.local);
+        let others = record.node_order.iter().filter(|name| **name != *cluster.local());
         let (with_us, away): (Vec<&NodeName>, Vec<&NodeName>) =
             others.partition(|name| cluster.is_with_us(record, name));
         let says_same = |name: &&&NodeName| {
-            let claimed = cluster.members.peer(name).and_then(|peer| peer.last_heartbeat.as_ref());
-            claimed.is_some_and(|claimed| claimed.digest.1 == cluster.digest.1)
+            let claimed = cluster.members().peer(name).and_then(|peer| peer.last_heartbeat.as_ref());
+            claimed.is_some_and(|claimed| claimed.digest.1 == cluster.digest().1)
         };
         let late: Vec<&str> = with_us.iter().filter(|name| !says_same(name)).map(|name| name.as_str()).collect();
         if !late.is_empty() && now.since(done_at) < COURTESY {
@@ -213,13 +213,13 @@ impl Rewriting {
 
     /// When the order that is under way here wants to be looked at again.
     pub(crate) fn rewrite_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
-        self.order.as_ref().map(|order| order.asked_at.max(cluster.last_wake_at) + REPEAT)
+        self.order.as_ref().map(|order| order.asked_at.max(cluster.last_wake_at()) + REPEAT)
     }
 }
 
 /// The text that is agreed, if this node's is an older one.
 fn newer_text(cluster: &Cluster) -> Option<&Written> {
-    let written = cluster.ledger.record()?.written.as_ref()?;
-    let own = cluster.config.rules.digest();
+    let written = cluster.ledger().record()?.written.as_ref()?;
+    let own = cluster.config().rules.digest();
     (own != written.digest && written.replaced.contains(&own)).then_some(written)
 }

@@ -27,31 +27,31 @@ fn can_agree_with_peers(cluster: &Cluster) -> bool {
     let agrees = match cluster.protocol() {
         Protocol::Single => false,
         Protocol::Pair(_) => {
-            cluster.ledger.record().is_some_and(|record| record.voters.len() > 1) && cluster.ledger.is_voting()
+            cluster.ledger().record().is_some_and(|record| record.voters.len() > 1) && cluster.ledger().is_voting()
         }
-        Protocol::Majority => cluster.has_quorum() && cluster.ledger.takes_part(),
+        Protocol::Majority => cluster.has_quorum() && cluster.ledger().takes_part(),
     };
-    agrees && cluster.disk_failed.is_none() && cluster.members.peers().any(|(_, peer)| peer.is_alive())
+    agrees && cluster.disk_failed().is_none() && cluster.members().peers().any(|(_, peer)| peer.is_alive())
 }
 
 fn is_given_something(cluster: &Cluster) -> bool {
     let wants =
-        |record: &Record| record.model.resources().any(|(_, it)| record.wants(&it.id, &cluster.local).is_some());
-    cluster.ledger.record().is_some_and(wants)
+        |record: &Record| record.model.resources().any(|(_, it)| record.wants(&it.id, cluster.local()).is_some());
+    cluster.ledger().record().is_some_and(wants)
 }
 
 /// Whether this node leaves without a word of the record: it takes no part, and has not been let in for so long. [The DC may
 /// go by a list that does not name it, and would never say that it has left.]
 fn stays_outside(cluster: &Cluster, now: Timestamp, since: Timestamp) -> bool {
-    let takes_part = cluster.ledger.record().is_some_and(|record| record.is_admitted(&cluster.local));
-    cluster.is_many() && !takes_part && now.since(since) >= cluster.config.cluster.timing.deadtime * LET_IN_WITHIN
+    let takes_part = cluster.ledger().record().is_some_and(|record| record.is_admitted(cluster.local()));
+    cluster.is_many() && !takes_part && now.since(since) >= cluster.config().cluster.timing.deadtime * LET_IN_WITHIN
 }
 
 /// The other one of two that leaves, too, must know. [It would leave its groups to this node, and if it is the first
 /// to be back nobody may start them.]
 pub(crate) fn tell_partner(agreement: &mut Agreement, cluster: &Cluster, now: Timestamp, shutdown: &mut Shutdown) {
-    let both = cluster.ledger.is_voting() && cluster.ledger.record().is_some_and(|record| record.voters.len() > 1);
-    let partner = cluster.peer().filter(|peer| both && cluster.members.is_alive(peer));
+    let both = cluster.ledger().is_voting() && cluster.ledger().record().is_some_and(|record| record.voters.len() > 1);
+    let partner = cluster.peer().filter(|peer| both && cluster.members().is_alive(peer));
     if let Some(peer) = partner.filter(|_| now.since(shutdown.said_at) >= REPEAT) {
         shutdown.said_at = now;
         agreement.send_to(cluster, &peer, &PeerMessage::WantsToLeave);
@@ -59,8 +59,8 @@ pub(crate) fn tell_partner(agreement: &mut Agreement, cluster: &Cluster, now: Ti
 }
 
 pub(crate) fn shutdown_deadline(cluster: &Cluster) -> Option<Timestamp> {
-    let shutdown = cluster.shutdown.as_ref().filter(|shutdown| !shutdown.halted)?;
-    Some(shutdown.leave_at.unwrap_or(shutdown.said_at + REPEAT)).filter(|at| *at > cluster.last_wake_at)
+    let shutdown = cluster.shutdown().filter(|shutdown| !shutdown.halted)?;
+    Some(shutdown.leave_at.unwrap_or(shutdown.said_at + REPEAT)).filter(|at| *at > cluster.last_wake_at())
 }
 
 /// How an orderly stop stands.
@@ -81,17 +81,17 @@ pub(crate) fn ask_to_leave(
     shutdown: &mut Shutdown,
 ) -> Leaving {
     let can_agree = can_agree_with_peers(cluster) && !stays_outside(cluster, now, shutdown.since);
-    let stays = |(name, peer): (&NodeName, &PeerView)| peer.is_alive() && !cluster.leaving.contains(name);
-    let has_successor = can_agree && cluster.members.peers().any(stays);
+    let stays = |(name, peer): (&NodeName, &PeerView)| peer.is_alive() && !cluster.leaving().contains(name);
+    let has_successor = can_agree && cluster.members().peers().any(stays);
     let is_given_something = is_given_something(cluster);
     // Orders across nodes also hold when all nodes are stopping.
     let follows_plan = has_successor || (can_agree && is_given_something && !cluster.rules().is_empty());
     let repeat = if is_given_something { REPEAT_SOON } else { REPEAT };
     // While all nodes are stopping, a new DC must still learn of this one, or it renews the assignments without end.
-    let dc_must_know = is_given_something && cluster.is_many() && cluster.has_quorum() && !cluster.ledger.is_dc();
+    let dc_must_know = is_given_something && cluster.is_many() && cluster.has_quorum() && !cluster.ledger().is_dc();
     if (follows_plan || dc_must_know) && now.since(shutdown.said_at) >= repeat {
         shutdown.said_at = now;
-        if let Some(peer) = cluster.peer().filter(|_| cluster.ledger.is_dc()) {
+        if let Some(peer) = cluster.peer().filter(|_| cluster.ledger().is_dc()) {
             // It decides alone as soon as this node does not vote any more, and must know by then.
             agreement.send_to(cluster, &peer, &PeerMessage::WantsToLeave);
         } else {
@@ -99,10 +99,12 @@ pub(crate) fn ask_to_leave(
         }
     }
     // Of more than two the leaver stays an absent voter: the record says that it has left.
-    let left = |record: &Record| record.nodes.get(&cluster.local).is_some_and(|it| it.member == MemberState::Left);
+    let left = |record: &Record| record.nodes.get(cluster.local()).is_some_and(|it| it.member == MemberState::Left);
     let is_missed = match cluster.is_many() {
-        true => !cluster.ledger.record().is_some_and(left),
-        false => cluster.ledger.is_voting() && cluster.ledger.record().is_some_and(|record| record.voters.len() > 1),
+        true => !cluster.ledger().record().is_some_and(left),
+        false => {
+            cluster.ledger().is_voting() && cluster.ledger().record().is_some_and(|record| record.voters.len() > 1)
+        }
     };
     Leaving { has_successor, follows_plan, is_missed }
 }
@@ -117,22 +119,22 @@ pub(crate) fn end_shutdown(
     leaving: &Leaving,
     shutdown: &mut Shutdown,
 ) {
-    let empty = !resources.executor.holds_anything();
+    let empty = !resources.executor().holds_anything();
     if empty && !shutdown.finished && !(leaving.is_missed && leaving.has_successor) {
         shutdown.finished = true;
         fx.beat_now = true;
-        if cluster.ledger.is_sole() && cluster.peer().is_some() {
-            cluster.ledger.set_stopped_cleanly(true);
+        if cluster.ledger().is_sole() && cluster.peer().is_some() {
+            cluster.ledger_mut().set_stopped_cleanly(true);
         }
         // The peer hears it twice before this daemon is gone.
-        shutdown.leave_at = Some(now + cluster.config.cluster.timing.keepalive * 2);
+        shutdown.leave_at = Some(now + cluster.config().cluster.timing.keepalive * 2);
     }
     if !shutdown.finished || shutdown.leave_at.is_none_or(|at| now < at) {
         return;
     }
     shutdown.halted = true;
-    let text = format!("{} has shut down cleanly ({}).", cluster.local, shutdown.by);
-    fx.events.record_cause(now, Severity::Info, "stopped", cluster.local.clone(), text.clone());
+    let text = format!("{} has shut down cleanly ({}).", *cluster.local(), shutdown.by);
+    fx.events.record_cause(now, Severity::Info, "stopped", cluster.local().clone(), text.clone());
     let took_ms = now.since(shutdown.since).as_millis() as u64;
     for token in &shutdown.tokens {
         fx.reply(*token, Reply::Done { text: text.clone(), took_ms, notes: kept_down(cluster) }, false);

@@ -31,7 +31,7 @@ impl Agreement {
     pub(crate) fn open_channel(&mut self, cluster: &Cluster, node: &NodeName, incarnation: Incarnation) {
         self.close_channel(node);
         self.sessions += 1;
-        let (local, run) = (cluster.local.clone(), cluster.incarnation);
+        let (local, run) = (cluster.local().clone(), cluster.incarnation());
         let channel = Channel::new(local, run, node.clone(), incarnation, self.sessions);
         self.channels.insert(node.clone(), channel);
     }
@@ -46,7 +46,7 @@ impl Agreement {
 
     pub(crate) fn judge_members(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp) {
         let mut changes = Vec::new();
-        cluster.members.tick(now, &mut changes);
+        cluster.members_mut().tick(now, &mut changes);
         self.note_changes(cluster, fx, now, changes);
     }
 
@@ -80,9 +80,9 @@ impl Agreement {
                 let severity = if was_gone { Severity::Info } else { Severity::Warning };
                 fx.events.record_cause(now, severity, "node-restarted", &node, text);
                 // The run that wanted to leave is over; this one came to take part.
-                cluster.leaving.remove(&node);
-                if cluster.ledger.dc().as_ref() == Some(&node) {
-                    cluster.ledger.campaign();
+                cluster.set_leaving(&node, false);
+                if cluster.ledger().dc().as_ref() == Some(&node) {
+                    cluster.ledger_mut().campaign();
                 }
             }
             Change::Returned { node, .. } => {
@@ -91,8 +91,8 @@ impl Agreement {
                 // What was said to the other one is lost.
                 self.close_channel(&node);
                 fx.beat_now = true;
-                if cluster.ledger.dc().as_ref() == Some(&node) {
-                    cluster.ledger.campaign();
+                if cluster.ledger().dc().as_ref() == Some(&node) {
+                    cluster.ledger_mut().campaign();
                 }
             }
             Change::Died { node, silent } => {
@@ -104,7 +104,7 @@ impl Agreement {
                     fx.events.record_cause(now, Severity::Error, "node-died", &node, text);
                 }
                 self.close_channel(&node);
-                cluster.leaving.remove(&node);
+                cluster.set_leaving(&node, false);
                 note_silent(&mut fx.alerts, cluster, now, &node);
                 // The other voters wait for our word (R-LEASE-2).
                 fx.beat_now |= cluster.is_many();
@@ -159,30 +159,30 @@ impl Agreement {
     /// Shortest time between two heartbeats that are sent out of turn: among many machines each is taken in by all others, and
     /// over a line alone they leave half of it to the rest.
     pub(crate) fn out_of_turn(&self, cluster: &Cluster) -> Duration {
-        let crowd = (cluster.config.cluster.nodes.len() as u32 / FEW).max(1);
+        let crowd = (cluster.config().cluster.nodes.len() as u32 / FEW).max(1);
         let usual = OUT_OF_TURN * crowd * crowd;
         let alone = self.channels.keys().any(|node| cluster.pace_to(node).is_some());
-        let lines = cluster.config.cluster.media.iter().filter_map(Medium::baud);
+        let lines = cluster.config().cluster.media.iter().filter_map(Medium::baud);
         let lines = lines.map(|baud| hearth_config::serial_heartbeat(baud) * 2);
         lines.filter(|_| alone).max().map_or(usual, |span| span.max(usual))
     }
 
     /// After which span something that was said to the DC is repeated. If that is this node, its own words are as slow as the answer to what it proposes.
     pub(crate) fn repeat_to_dc_after(&self, cluster: &Cluster, usual: Duration) -> Duration {
-        match cluster.ledger.dc() {
-            Some(dc) if dc != cluster.local => cluster.repeat_after(&dc, usual),
+        match cluster.ledger().dc() {
+            Some(dc) if dc != *cluster.local() => cluster.repeat_after(&dc, usual),
             _ => self.channels.keys().map(|node| cluster.repeat_after(node, usual)).max().unwrap_or(usual),
         }
     }
 
     /// Says something to the DC; through another voter if it is not heard. False if there is no way.
     pub(crate) fn send_to_dc(&mut self, cluster: &Cluster, message: PeerMessage) -> bool {
-        let Some(dc) = cluster.known_dc().filter(|dc| *dc != cluster.local) else { return false };
-        if cluster.members.is_alive(&dc) || !cluster.is_many() {
+        let Some(dc) = cluster.known_dc().filter(|dc| *dc != *cluster.local()) else { return false };
+        if cluster.members().is_alive(&dc) || !cluster.is_many() {
             self.send_to(cluster, &dc, &message);
             return true;
         }
-        let Some(record) = cluster.ledger.record() else { return false };
+        let Some(record) = cluster.ledger().record() else { return false };
         let helper = record
             .voters
             .iter()
@@ -191,7 +191,7 @@ impl Agreement {
         self.send_to(
             cluster,
             &helper,
-            &PeerMessage::Relay { origin: cluster.local.clone(), message: Box::new(message) },
+            &PeerMessage::Relay { origin: cluster.local().clone(), message: Box::new(message) },
         );
         true
     }
@@ -201,10 +201,10 @@ impl Agreement {
     pub(crate) fn learn_from(&mut self, cluster: &mut Cluster, now: Timestamp, heartbeat: &Heartbeat) {
         let ahead = heartbeat.dc.is_some()
             && heartbeat.epoch.is_some()
-            && heartbeat.epoch.as_ref() == cluster.ledger.epoch()
-            && heartbeat.decided > cluster.ledger.decided();
+            && heartbeat.epoch.as_ref() == cluster.ledger().epoch()
+            && heartbeat.decided > cluster.ledger().decided();
         let votes =
-            || cluster.ledger.record().is_some_and(|it| it.voters.iter().any(|voter| voter.name == heartbeat.from));
+            || cluster.ledger().record().is_some_and(|it| it.voters.iter().any(|voter| voter.name == heartbeat.from));
         if !cluster.is_many()
             || !ahead
             || cluster.hears_the_leader()
@@ -216,7 +216,7 @@ impl Agreement {
             return;
         }
         self.asked_at = now;
-        cluster.ledger.ask(&heartbeat.from);
+        cluster.ledger_mut().ask(&heartbeat.from);
     }
 }
 
@@ -227,13 +227,13 @@ pub(crate) fn is_unheard(cluster: &Cluster, peer: &NodeName, message: &PeerMessa
     if matches!(**inner, LedgerMessage::Join(_) | LedgerMessage::Rival { .. } | LedgerMessage::Resigned { .. }) {
         return false;
     }
-    cluster.rollback.listening || cluster.rolled_back_from(peer).is_some() || speaks_as_another(cluster, peer, inner)
+    cluster.rollback().listening || cluster.rolled_back_from(peer).is_some() || speaks_as_another(cluster, peer, inner)
 }
 
 /// Whether something of an epoch would be taken for the word of the voter of that name, whose identity it has not.
 fn speaks_as_another(cluster: &Cluster, peer: &NodeName, message: &LedgerMessage) -> bool {
-    let claimed = cluster.members.peer(peer).and_then(|peer| peer.last_heartbeat.as_ref());
-    let voter = cluster.ledger.record().and_then(|record| record.voters.iter().find(|voter| voter.name == *peer));
+    let claimed = cluster.members().peer(peer).and_then(|peer| peer.last_heartbeat.as_ref());
+    let voter = cluster.ledger().record().and_then(|record| record.voters.iter().find(|voter| voter.name == *peer));
     let (Some(claimed), Some(voter)) = (claimed, voter) else { return false };
     matches!(message, LedgerMessage::Paxos { .. }) && claimed.identity != voter.identity
 }
@@ -243,15 +243,13 @@ impl Agreement {
         let text = format!(
             "hearthd cannot write its state: {error}. This node decides nothing until it can. Free or repair the disk; hearthd then restarts itself."
         );
-        cluster.ledger.stop();
-        cluster.rollback.failed();
+        let is_new = cluster.fail_storage(error);
         // What waited for the write was never said, and must not be: a channel would say it again by itself.
-        self.channels.values_mut().for_each(|channel| channel.reset());
-        cluster.pending_record = None;
-        if cluster.disk_failed.replace(error).is_none() {
+        self.reset_channels();
+        if is_new {
             fx.beat_now = true;
             fx.events.set_cause(None);
-            fx.events.record_cause(now, Severity::Error, DISK_FAILED, cluster.local.clone(), text);
+            fx.events.record_cause(now, Severity::Error, DISK_FAILED, cluster.local().clone(), text);
         }
     }
 
@@ -273,7 +271,7 @@ impl Agreement {
 
     /// What came over the channel of a peer; none: it is not for this run, or not of the run that the channel leads to.
     pub(crate) fn receive(&mut self, cluster: &mut Cluster, now: Timestamp, segment: &Segment) -> Option<Received> {
-        let for_us = segment.to == cluster.local && segment.to_incarnation == cluster.incarnation;
+        let for_us = segment.to == *cluster.local() && segment.to_incarnation == cluster.incarnation();
         let channel = self.channels.get_mut(&segment.from).filter(|_| for_us)?;
         if channel.peer_incarnation() != segment.incarnation {
             return None;
@@ -283,7 +281,7 @@ impl Agreement {
             cluster.saw_segment_mark(&segment.from, reached);
         }
         if received.opened {
-            cluster.ledger.reconnected(&segment.from);
+            cluster.ledger_mut().reconnected(&segment.from);
         }
         Some(received)
     }
@@ -297,15 +295,15 @@ impl Agreement {
         origin: &NodeName,
         message: PeerMessage,
     ) -> Option<PeerMessage> {
-        let agreed = || cluster.ledger.record().is_some_and(|record| record.nodes.contains_key(origin));
-        let known = cluster.config.cluster.nodes.contains(origin) || agreed();
+        let agreed = || cluster.ledger().record().is_some_and(|record| record.nodes.contains_key(origin));
+        let known = cluster.config().cluster.nodes.contains(origin) || agreed();
         if !known || matches!(message, PeerMessage::Relay { .. }) {
             return None;
         }
-        if cluster.ledger.is_dc() {
+        if cluster.ledger().is_dc() {
             return Some(message);
         }
-        let dc = cluster.ledger.dc().filter(|dc| cluster.members.is_alive(dc));
+        let dc = cluster.ledger().dc().filter(|dc| cluster.members().is_alive(dc));
         if let Some(dc) = dc.filter(|_| from == origin) {
             self.send_to(cluster, &dc, &PeerMessage::Relay { origin: origin.clone(), message: Box::new(message) });
         }
@@ -314,8 +312,8 @@ impl Agreement {
 
     /// Hands an entry to the DC, whoever that is; false if there is none.
     pub(crate) fn submit(&mut self, cluster: &mut Cluster, entries: Vec<Entry>) -> bool {
-        match cluster.ledger.dc() {
-            Some(dc) if dc == cluster.local => {
+        match cluster.ledger().dc() {
+            Some(dc) if dc == *cluster.local() => {
                 for entry in entries {
                     cluster.propose_once(entry);
                 }
@@ -331,7 +329,7 @@ impl Agreement {
             return;
         }
         // Whatever this rests on stands before it in the outputs, so that it is durable when this leaves.
-        let mark = Some(cluster.rollback.ordered());
+        let mark = Some(cluster.rollback().ordered());
         let (mut channels, mut segments) = (std::mem::take(&mut self.channels), Vec::new());
         for (node, channel) in &mut channels {
             if fx.out.len() >= OUTPUTS {

@@ -126,7 +126,7 @@ impl PeerMessage {
 
 /// None, which is less than all else: there is no record.
 pub(crate) fn applied_position(cluster: &Cluster) -> Option<Known> {
-    cluster.ledger.record().map(|record| Known(record.epoch.number, record.applied))
+    cluster.ledger().record().map(|record| Known(record.epoch.number, record.applied))
 }
 
 /// What a machine says of its files: a digest of what they would be, or are; else why not.
@@ -148,7 +148,7 @@ pub(crate) struct Asked {
 impl Agreement {
     /// Stores this node's foreign addresses, and reports them to every peer.
     pub(crate) fn publish_foreign_addresses(&mut self, cluster: &mut Cluster, addresses: ForeignAddresses) {
-        cluster.store_foreign_report(&cluster.local.clone(), addresses);
+        cluster.store_foreign_report(&cluster.local().clone(), addresses);
         for peer in self.channels.keys().cloned().collect::<Vec<_>>() {
             self.send_foreign_report(cluster, &peer);
         }
@@ -156,15 +156,15 @@ impl Agreement {
 
     /// Sends this node's foreign addresses to `peer`, unless it has never had any.
     pub(crate) fn send_foreign_report(&mut self, cluster: &Cluster, peer: &NodeName) {
-        if let Some(addresses) = cluster.connectivity.foreign.of(&cluster.local) {
+        if let Some(addresses) = cluster.connectivity().foreign.of(cluster.local()) {
             self.send_to(cluster, peer, &PeerMessage::ForeignAddresses(addresses.clone()));
         }
     }
 
     /// Tells `peer` whether this node is adopting, unless it has never been.
     pub(crate) fn send_adoption_report(&mut self, cluster: &Cluster, peer: &NodeName) {
-        if cluster.adoptions.local.is_some() {
-            self.send_to(cluster, peer, &PeerMessage::Adopting(cluster.adoptions.is_under_way()));
+        if cluster.adoptions().local.is_some() {
+            self.send_to(cluster, peer, &PeerMessage::Adopting(cluster.adoptions().is_under_way()));
         }
     }
 }

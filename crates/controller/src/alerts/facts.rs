@@ -12,15 +12,15 @@ use hearth_types::{AutoFailback, GroupId, NodeName, OpAction, ResourceId, Timest
 
 /// Whether a node gives up in order whatever it has.
 fn gives_up(cluster: &Cluster, record: &Record, node: &NodeName) -> bool {
-    let claimed = cluster.members.peer(node).and_then(|peer| peer.last_heartbeat.as_ref());
+    let claimed = cluster.members().peer(node).and_then(|peer| peer.last_heartbeat.as_ref());
     let says_so = claimed.is_some_and(|claimed| claimed.status == hearth_wire::NodeStatus::Leaving);
     let left = record.nodes.get(node).is_none_or(|node| node.member == MemberState::Left);
     let runs_nothing = record.model.is_witness(node) || record.overrides.standby.contains_key(node);
-    left || says_so || cluster.leaving.contains(node) || runs_nothing
+    left || says_so || cluster.leaving().contains(node) || runs_nothing
 }
 
 fn failure(cluster: &Cluster, resource: &ResourceId, action: OpAction, code: Option<i32>) -> AlertKind {
-    let spec = cluster.ledger.record().and_then(|record| record.spec(resource));
+    let spec = cluster.ledger().record().and_then(|record| record.spec(resource));
     AlertKind::Failed { resource: resource.clone(), action, code, monitor: spec.and_then(|spec| spec.monitor) }
 }
 
@@ -34,7 +34,7 @@ pub(crate) fn alert_applied(alerts: &mut Alerts, cluster: &Cluster, now: Timesta
                 cluster,
                 now,
                 node,
-                format!("{node} is lost; {} continues without it ({permit}).", cluster.local),
+                format!("{node} is lost; {} continues without it ({permit}).", *cluster.local()),
             );
         }
         Entry::Lost { node, .. } => alert_lost(
@@ -66,7 +66,7 @@ pub(crate) fn alert_applied(alerts: &mut Alerts, cluster: &Cluster, now: Timesta
             let is_disabled = |record: &Record| {
                 record.model.group(group).is_some_and(|it| record.overrides.enabled_members(it).is_empty())
             };
-            if cluster.ledger.record().is_some_and(is_disabled) {
+            if cluster.ledger().record().is_some_and(is_disabled) {
                 alerts.facts.homes.remove(group);
             }
         }
@@ -85,7 +85,7 @@ fn alert_lost(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, node: &Nod
 
 /// A group has a new home: it was taken over, unless somebody asked for that or it only goes home.
 fn note_assigned(alerts: &mut Alerts, cluster: &Cluster, group: &GroupId, to: &NodeName, reason: &str) {
-    let Some(record) = cluster.ledger.record() else { return };
+    let Some(record) = cluster.ledger().record() else { return };
     let id = record.assignments.get(group).map(|assignment| assignment.id).unwrap_or_default();
     let before = alerts.facts.homes.get(group).cloned();
     let asked = record.placements.get(group).map(|placement| placement.index.0);
@@ -135,12 +135,12 @@ fn alert_report(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, report: 
         ReportKind::ActionFailed { action, code, message } => (*action, *code, message),
         ReportKind::Unexpected { .. } => {
             let key = (resource.clone(), node.clone(), OpAction::Probe);
-            let Some(failure) = cluster.ledger.record().and_then(|it| it.failures.get(&key)) else { return };
+            let Some(failure) = cluster.ledger().record().and_then(|it| it.failures.get(&key)) else { return };
             (OpAction::Probe, None, &failure.message)
         }
     };
     alerts.facts.failed.insert((resource.clone(), node.clone()));
-    if *node == cluster.local && alerts.facts.told.remove(&(resource.clone(), action)) {
+    if *node == *cluster.local() && alerts.facts.told.remove(&(resource.clone(), action)) {
         return;
     }
     let what = failure(cluster, resource, action, code);
@@ -150,7 +150,7 @@ fn alert_report(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, report: 
 
 /// A group on its way runs, if all of it does.
 fn alert_taken(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, resource: &ResourceId) {
-    let Some(record) = cluster.ledger.record() else { return };
+    let Some(record) = cluster.ledger().record() else { return };
     let Some((group, _)) = record.model.resource(resource) else { return };
     let Some(taking) = alerts.facts.taking.get(&group.id) else { return };
     let runs = |id: &ResourceId| record.states.get(&(id.clone(), taking.to.clone())) == Some(&ResourceState::Started);
@@ -182,14 +182,14 @@ pub(crate) fn alert_local_failure(
         return;
     };
     alerts.facts.told.insert((resource.clone(), action));
-    let text = format!("{resource} on {}: {}.", cluster.local, note.text.trim_end_matches('.'));
+    let text = format!("{resource} on {}: {}.", *cluster.local(), note.text.trim_end_matches('.'));
     let what = failure(cluster, &resource, action, None);
-    alert_alone(alerts, cluster, now, what, &cluster.local.clone(), text);
+    alert_alone(alerts, cluster, now, what, &cluster.local().clone(), text);
 }
 
 /// A peer fell silent: somebody decides about that, or this node says that nobody does.
 pub(crate) fn note_silent(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, node: &NodeName) {
-    alerts.facts.silent.insert(node.clone(), now + cluster.config.cluster.timing.deadtime);
+    alerts.facts.silent.insert(node.clone(), now + cluster.config().cluster.timing.deadtime);
 }
 
 pub(crate) fn judge_deaths(fx: &mut Effects, cluster: &Cluster, now: Timestamp, waits_for: Option<&str>) {
@@ -197,17 +197,17 @@ pub(crate) fn judge_deaths(fx: &mut Effects, cluster: &Cluster, now: Timestamp, 
         return;
     }
     for (node, due_at) in fx.alerts.facts.silent.clone() {
-        let member = cluster.ledger.record().map(|record| record.nodes.get(&node).map(|node| node.member));
+        let member = cluster.ledger().record().map(|record| record.nodes.get(&node).map(|node| node.member));
         let decided = matches!(member, Some(None | Some(MemberState::Left | MemberState::Out)));
-        if decided || cluster.members.is_alive(&node) || fx.alerts.facts.lost.contains(&node) {
+        if decided || cluster.members().is_alive(&node) || fx.alerts.facts.lost.contains(&node) {
             fx.alerts.facts.silent.remove(&node);
-        } else if now >= due_at && !cluster.has_quorum() && cluster.shutdown.is_none() {
+        } else if now >= due_at && !cluster.has_quorum() && cluster.shutdown().is_none() {
             fx.alerts.facts.silent.remove(&node);
             alert_silent(fx, cluster, now, &node, waits_for);
         }
     }
     for node in fx.alerts.facts.alone.clone() {
-        if cluster.members.is_alive(&node) {
+        if cluster.members().is_alive(&node) {
             fx.alerts.facts.alone.remove(&node);
             fx.alerts.facts.lost.remove(&node);
             alert_alone(
@@ -216,7 +216,7 @@ pub(crate) fn judge_deaths(fx: &mut Effects, cluster: &Cluster, now: Timestamp, 
                 now,
                 AlertKind::NodeBack,
                 &node,
-                format!("{node} is heard again by {}.", cluster.local),
+                format!("{node} is heard again by {}.", *cluster.local()),
             );
         }
     }
@@ -225,7 +225,7 @@ pub(crate) fn judge_deaths(fx: &mut Effects, cluster: &Cluster, now: Timestamp, 
 /// Nothing can be decided: the first by name of those who hear each other says it.
 fn alert_silent(fx: &mut Effects, cluster: &Cluster, now: Timestamp, node: &NodeName, waits_for: Option<&str>) {
     fx.alerts.facts.lost.insert(node.clone());
-    if cluster.members.peers().any(|(name, peer)| peer.is_alive() && *name < cluster.local) {
+    if cluster.members().peers().any(|(name, peer)| peer.is_alive() && *name < *cluster.local()) {
         return;
     }
     fx.alerts.facts.alone.insert(node.clone());
@@ -233,6 +233,6 @@ fn alert_silent(fx: &mut Effects, cluster: &Cluster, now: Timestamp, node: &Node
         Some(why) => why.to_owned(),
         None => "fewer than a majority of the nodes hear each other, so the rest stop their groups".to_owned(),
     };
-    let text = format!("{} hears no heartbeat from {node}, and nothing fails over: {why}.", cluster.local);
+    let text = format!("{} hears no heartbeat from {node}, and nothing fails over: {why}.", *cluster.local());
     alert_alone(&mut fx.alerts, cluster, now, AlertKind::NodeLost, node, text);
 }

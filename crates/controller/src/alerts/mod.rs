@@ -17,18 +17,18 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub(crate) fn has_alerts(cluster: &Cluster) -> bool {
-    !cluster.config.cluster.alerts.scripts.is_empty()
+    !cluster.config().cluster.alerts.scripts.is_empty()
 }
 
 fn alert(cluster: &Cluster, now: Timestamp, what: AlertKind, node: &NodeName, text: String) -> Alert {
-    let place = cluster.config.cluster.nodes.iter().position(|name| name == node);
+    let place = cluster.config().cluster.nodes.iter().position(|name| name == node);
     Alert {
         sequence: 0,
         at: now,
         what,
         node: node.clone(),
         node_id: place.map_or(0, |place| place as u32 + 1),
-        from: cluster.local.clone(),
+        from: cluster.local().clone(),
         text,
         left_out: 0,
         again: false,
@@ -64,11 +64,11 @@ pub(crate) fn alert_decided(
     }
     let alert = alert(cluster, now, what, node, text);
     let dc = cluster.known_dc();
-    if dc.as_ref() == Some(&cluster.local) {
+    if dc.as_ref() == Some(cluster.local()) {
         return alerts.offer(now, alert);
     }
     let run = |dc: NodeName| {
-        let incarnation = cluster.members.peer(&dc).and_then(|peer| peer.incarnation);
+        let incarnation = cluster.members().peer(&dc).and_then(|peer| peer.incarnation);
         (dc, incarnation)
     };
     let by = dc.map(run);
@@ -81,15 +81,15 @@ fn take_over_alerts(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp) {
         return;
     }
     // By then its scripts had all the time they get, and its loss would be known.
-    let settings = &cluster.config.cluster;
+    let settings = &cluster.config().cluster;
     let kept_for = settings.alerts.timeout.saturating_add(settings.timing.deadtime * 2);
-    if !cluster.ledger.is_dc() {
+    if !cluster.ledger().is_dc() {
         alerts.kept.retain(|kept| now.since(kept.alert.at) < kept_for);
         return;
     }
     for Kept { alert, by } in std::mem::take(&mut alerts.kept) {
         let lives = by.is_some_and(|(dc, incarnation)| {
-            cluster.members.peer(&dc).is_some_and(|peer| peer.is_alive() && peer.incarnation == incarnation)
+            cluster.members().peer(&dc).is_some_and(|peer| peer.is_alive() && peer.incarnation == incarnation)
         });
         if !lives && now.since(alert.at) < kept_for {
             alerts.offer(now, Alert { again: true, ..alert });
@@ -101,9 +101,9 @@ fn take_over_alerts(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp) {
 fn send_alert(fx: &mut Effects, cluster: &Cluster, now: Timestamp, alert: Alert) -> BTreeSet<AlertId> {
     fx.alerts.sequence += 1;
     let alert = Alert { sequence: fx.alerts.sequence, ..alert };
-    let (name, subject, timeout) = (alert.name(), alert.node.to_string(), cluster.config.cluster.alerts.timeout);
+    let (name, subject, timeout) = (alert.name(), alert.node.to_string(), cluster.config().cluster.alerts.timeout);
     let mut runs = BTreeSet::new();
-    for (program, recipient) in cluster.config.cluster.alerts.receivers() {
+    for (program, recipient) in cluster.config().cluster.alerts.receivers() {
         fx.alerts.number += 1;
         let id = AlertId(fx.alerts.number);
         let receiver = recipient.map_or_else(|| program.to_owned(), |recipient| format!("{program} {recipient}"));
@@ -151,7 +151,7 @@ pub(crate) fn order_trial(fx: &mut Effects, cluster: &Cluster, now: Timestamp, t
         return fx.reply(token, refused(reason, Some(help), false), false);
     }
     let text = format!("This is a test alert, sent by {by}: nothing has happened.");
-    let alert = alert(cluster, now, AlertKind::Test, &cluster.local.clone(), text);
+    let alert = alert(cluster, now, AlertKind::Test, &cluster.local().clone(), text);
     let waits = send_alert(fx, cluster, now, alert);
     fx.alerts.trials.push(Trial { token, since: now, waits, good: Vec::new(), bad: Vec::new() });
 }
@@ -159,8 +159,8 @@ pub(crate) fn order_trial(fx: &mut Effects, cluster: &Cluster, now: Timestamp, t
 /// `hearth drill`: whoever is woken by what follows is to know that it is meant.
 pub(crate) fn announce_drill(fx: &mut Effects, cluster: &Cluster, now: Timestamp, token: u64, text: &str, by: &str) {
     let text = format!("Drill by {by}: {text}");
-    fx.events.note(now, Severity::Warning, "drill", &cluster.local, text.clone());
-    alert_alone(&mut fx.alerts, cluster, now, AlertKind::Drill, &cluster.local, text.clone());
+    fx.events.note(now, Severity::Warning, "drill", cluster.local(), text.clone());
+    alert_alone(&mut fx.alerts, cluster, now, AlertKind::Drill, cluster.local(), text.clone());
     fx.reply(token, Reply::Done { text, took_ms: 0, notes: Vec::new() }, false);
 }
 

@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use hearth_config::Medium;
-use hearth_types::NodeName;
+use hearth_types::{NodeName, Timestamp};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -54,6 +54,13 @@ impl Cluster {
     /// Where the heartbeat of that peer that is being looked at came from, if that was told right before it.
     pub(crate) fn take_source(&mut self, node: &NodeName) -> Option<IpAddr> {
         self.heard_from.take().filter(|(from, _)| from == node).map(|(_, address)| address)
+    }
+
+    /// Records durably that a ping node at this address is a node of the cluster (R-MEM-9).
+    pub(crate) fn note_node_address(&mut self, now: Timestamp, node: &NodeName, address: IpAddr) {
+        if self.connectivity.member_speaks_from(now, node, address) {
+            self.ledger.set_node_addresses(self.connectivity.node_addresses());
+        }
     }
 
     /// Packets of a peer came from there. What ha.cf does not say of the only other machine is written down: after a power cut

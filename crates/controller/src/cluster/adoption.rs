@@ -169,4 +169,9 @@ impl Cluster {
             fx.events.note(now, Severity::Info, "adopt-ignored", self.local.clone(), text);
         }
     }
+
+    /// Moves this node's adoption to its next phase.
+    pub(crate) fn enter_adoption_phase(&mut self, phase: Phase) {
+        self.adoptions.local = Some(phase);
+    }
 }

@@ -112,6 +112,18 @@ impl Cluster {
     pub(crate) fn heard_at(&self, node: &NodeName) -> Option<Timestamp> {
         self.members.peer(node).map(|view| view.last_heard_at).filter(|at| *at > Timestamp::ZERO)
     }
+
+    /// Sets the time of the next regular heartbeat.
+    pub(crate) fn schedule_keepalive(&mut self, at: Timestamp) {
+        self.next_keepalive_at = at;
+    }
+
+    /// Returns how many ping nodes answer and how many there are, for a heartbeat that is being sent.
+    pub(crate) fn publish_pings(&mut self, now: Timestamp) -> (u16, u16) {
+        let pings = self.connectivity.pings(now, self.config.cluster.timing.deadping);
+        self.said_pings = pings.0;
+        pings
+    }
 }
 
 /// Whether two heartbeats of a peer say the same of itself; what it says of us is membership's.

@@ -40,4 +40,16 @@ impl Cluster {
             self.propose(entry);
         }
     }
+
+    /// Starts to track this DC's proposals, unless it already does.
+    pub(crate) fn begin_proposals(&mut self) {
+        if self.pending_record.is_none() {
+            self.pending_record = self.ledger.record().cloned();
+        }
+    }
+
+    /// Forgets the proposals: they are decided, or can no longer be.
+    pub(crate) fn forget_proposals(&mut self) {
+        self.pending_record = None;
+    }
 }

@@ -206,4 +206,19 @@ impl Cluster {
         let own = record.voters.iter().find(|voter| voter.name == self.local);
         follows && own.is_some_and(|own| own.identity != self.ledger.identity())
     }
+
+    /// Takes a new identity, because the disk was restored from an older copy.
+    pub(crate) fn replace_identity(&mut self, now: Timestamp) {
+        self.ledger.take_new_identity();
+        self.rollback.named_at = self.members.next_message(now);
+        let cause = "its disk was restored from an older copy, so it must rejoin as a new member";
+        self.rollback.forgot = Some(cause.to_owned());
+    }
+
+    /// Forgets the reasons why this node had no epoch, because one has begun.
+    pub(crate) fn on_epoch_began(&mut self) {
+        self.forget_given_up();
+        self.ledger.set_mismatched_config(None);
+        self.rollback.forgot = None;
+    }
 }

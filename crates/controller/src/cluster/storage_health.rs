@@ -98,9 +98,20 @@ impl Cluster {
         known.is_some_and(|known| known.member == MemberState::Admitted && claimed.admission == Some(known.admission))
     }
 
-    /// A write was ordered.
-    pub(crate) fn writes(&mut self, now: Timestamp, ticket: u64) {
-        self.writes.under_way.push_back((ticket, now));
+    /// Registers a write that brings the disk to `mark`, and returns its ticket.
+    pub(crate) fn begin_write(&mut self, now: Timestamp, mark: u64) -> u64 {
+        self.ticket += 1;
+        self.rollback.will_reach(self.ticket, mark);
+        self.writes.under_way.push_back((self.ticket, now));
+        self.ticket
+    }
+
+    /// Stops the ledger after a failed write. Returns true for the first failure.
+    pub(crate) fn fail_storage(&mut self, error: String) -> bool {
+        self.ledger.stop();
+        self.rollback.failed();
+        self.forget_proposals();
+        self.disk_failed.replace(error).is_none()
     }
 
     /// Says when the disk begins to hold this node up, and when that is over.

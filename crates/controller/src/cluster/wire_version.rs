@@ -304,6 +304,11 @@ impl Cluster {
         self.wire_versions.next_since = (must_wait && self.all_speak(version + 1).is_some()).then_some(since);
         self.propose(entry);
     }
+
+    /// Restarts the time for which all nodes must have supported the next version before it is proposed.
+    pub(crate) fn postpone_wire_upgrade(&mut self) {
+        self.wire_versions.next_since = None;
+    }
 }
 
 #[cfg(test)]

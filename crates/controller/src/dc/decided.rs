@@ -53,7 +53,7 @@ fn tell_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry
         Entry::Configure { model, .. } => configured(model.groups.len()),
         Entry::Admit { node, .. } => {
             // The others vouch for an admission that they have heard of.
-            fx.beat_now |= *node == cluster.local && cluster.is_many();
+            fx.beat_now |= *node == *cluster.local() && cluster.is_many();
             (Severity::Info, "node-admitted", node.to_string(), format!("{node} has joined."))
         }
         Entry::Probed { node, .. } => {
@@ -145,7 +145,7 @@ fn note_standing(
     (reached, all): (u16, u16),
 ) {
     let text = match (unservable.first(), unservable.len()) {
-        _ if *node == cluster.local => return,
+        _ if *node == *cluster.local() => return,
         (Some(first), 1) => format!("{node} cannot run {first} now."),
         (Some(first), count) => format!("{node} cannot run {first} and {} more now.", count - 1),
         (None, _) if reached < all => format!("{node} reaches {reached} of {all} ping nodes."),
@@ -156,7 +156,7 @@ fn note_standing(
 
 fn note_report(cluster: &Cluster, fx: &mut Effects, now: Timestamp, report: &hearth_cib::Report) {
     let (node, resource) = (&report.node, &report.resource);
-    if *node == cluster.local {
+    if *node == *cluster.local() {
         // The executor has told it already, when it happened.
         return;
     }

@@ -87,16 +87,16 @@ impl FailureAges {
 
 /// `failure_timeout`, once every node of the record can read what it leads to (R-WIRE-6).
 pub(crate) fn failure_timeout(cluster: &Cluster, resource: &ResourceId) -> Option<Duration> {
-    let speaks = cluster.ledger.record().is_some_and(|record| record.wire_version >= FORGETS_FROM);
+    let speaks = cluster.ledger().record().is_some_and(|record| record.wire_version >= FORGETS_FROM);
     let own = cluster.failing().of(resource).timeout;
     let timeout =
-        own.map_or(cluster.config.cluster.timing.failure_timeout, |own| Some(own).filter(|own| !own.is_zero()));
+        own.map_or(cluster.config().cluster.timing.failure_timeout, |own| Some(own).filter(|own| !own.is_zero()));
     timeout.filter(|_| speaks)
 }
 
 /// Between two tries of what no node has; none: one has it, and it is not tried again.
 fn longest_pause(cluster: &Cluster, resource: &ResourceId, node: &NodeName) -> Option<Duration> {
-    let record = cluster.ledger.record().filter(|record| record.wire_version >= FORGETS_FROM)?;
+    let record = cluster.ledger().record().filter(|record| record.wire_version >= FORGETS_FROM)?;
     let (group, spec) = record.model.resource(resource)?;
     // Nor is what people want to see first, while its node is away.
     let waits = record.holding_failure(&cluster.failing(), resource, node).is_some();
@@ -120,7 +120,7 @@ fn longest_pause(cluster: &Cluster, resource: &ResourceId, node: &NodeName) -> O
 /// Returns true if a retry on `node` would take the healthy first members of a failed group away from another node.
 /// Virtual IPs alone do not count, because they serve nothing.
 fn retry_would_interrupt(cluster: &Cluster, resource: &ResourceId, node: &NodeName) -> bool {
-    let Some(record) = cluster.ledger.record().filter(|record| record.wire_version >= FORGETS_FROM) else {
+    let Some(record) = cluster.ledger().record().filter(|record| record.wire_version >= FORGETS_FROM) else {
         return false;
     };
     let Some((group, _)) = record.model.resource(resource) else { return false };
@@ -162,7 +162,7 @@ impl FlapDamping {
 
 impl Dc {
     pub(crate) fn follow_failures(&mut self, cluster: &Cluster, now: Timestamp) {
-        self.failures.follow(now, cluster.ledger.record());
+        self.failures.follow(now, cluster.ledger().record());
     }
 
     /// The DC: what failed too long ago does not count any more. One that failed again meanwhile is refused by the record.
@@ -182,10 +182,10 @@ impl Dc {
     /// When the next failure is too long ago; none: none will be, or it is not for this node to say. What is due and
     /// could not be proposed is looked at again with every heartbeat.
     pub(crate) fn failure_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
-        let known = self.failures.known.iter().filter(|known| known.ends_with_time() && cluster.ledger.is_dc());
+        let known = self.failures.known.iter().filter(|known| known.ends_with_time() && cluster.ledger().is_dc());
         let ends = known
             .filter_map(|known| Some(known.at + self.flaps.failure_timeout_of(cluster, &known.resource, &known.node)?));
-        ends.filter(|at| *at > cluster.last_wake_at).min()
+        ends.filter(|at| *at > cluster.last_wake_at()).min()
     }
 }
 

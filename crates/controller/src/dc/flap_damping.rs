@@ -86,7 +86,7 @@ impl FlapDamping {
 }
 
 fn cleared_by(cluster: &Cluster, subject: &ClearSubject) -> BTreeSet<ResourceId> {
-    let model = cluster.ledger.record().map(|record| &record.model);
+    let model = cluster.ledger().record().map(|record| &record.model);
     match subject {
         ClearSubject::Resource(id) => BTreeSet::from([id.clone()]),
         ClearSubject::Group(id) => {
@@ -99,7 +99,7 @@ fn cleared_by(cluster: &Cluster, subject: &ClearSubject) -> BTreeSet<ResourceId>
 
 /// Whether another node has it and could start it: then it costs its clients a gap to try it there again.
 pub(crate) fn runs_elsewhere(cluster: &Cluster, resource: &ResourceId, node: &NodeName) -> bool {
-    let Some(record) = cluster.ledger.record() else { return false };
+    let Some(record) = cluster.ledger().record() else { return false };
     let Some((group, _)) = record.model.resource(resource) else { return false };
     let Some(at) = record.assignments.get(&group.id).filter(|at| at.node != *node) else { return false };
     group.resources.iter().all(|member| record.failure_count(&member.id, &at.node, OpAction::Start) == 0)
@@ -108,8 +108,8 @@ pub(crate) fn runs_elsewhere(cluster: &Cluster, resource: &ResourceId, node: &No
 impl FlapDamping {
     /// Why a node is quarantined, and for how long, for status.
     pub(crate) fn quarantine_reason(&self, cluster: &Cluster, node: &NodeName) -> Option<String> {
-        let (times, until) = self.quarantined(cluster.last_wake_at, node)?;
-        let left = until.since(cluster.last_wake_at).as_secs() / 60 + 1;
+        let (times, until) = self.quarantined(cluster.last_wake_at(), node)?;
+        let left = until.since(cluster.last_wake_at()).as_secs() / 60 + 1;
         Some(format!(
             "quarantined for another {left} min: it was lost {times} times within an hour; `hearth release {node}` ends that"
         ))
@@ -117,7 +117,7 @@ impl FlapDamping {
 
     /// Sentences on failures that came again after they were forgotten, for status.
     pub(crate) fn flap_notes(&self, cluster: &Cluster) -> Vec<String> {
-        let Some(record) = cluster.ledger.record() else { return Vec::new() };
+        let Some(record) = cluster.ledger().record() else { return Vec::new() };
         let stands = |again: &&Again| {
             let mut failures = record.failures.keys();
             let failed = failures.any(|(resource, node, _)| *resource == again.resource && *node == again.node);
@@ -173,7 +173,7 @@ impl Dc {
     /// Machines that get nothing while another one can run it, with the reason in words that continue the name.
     pub(crate) fn quarantined(&self, cluster: &Cluster) -> BTreeMap<NodeName, String> {
         let text = |node: &NodeName| {
-            let (times, _) = self.flaps.quarantined(cluster.last_wake_at, node)?;
+            let (times, _) = self.flaps.quarantined(cluster.last_wake_at(), node)?;
             Some((node.clone(), format!("is quarantined (lost {times} times within an hour)")))
         };
         self.flaps.losses.keys().filter_map(text).collect()

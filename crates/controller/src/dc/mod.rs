@@ -33,17 +33,32 @@ use std::sync::Arc;
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Dc {
     /// What the plan was last made for.
-    pub planned: Option<(Index, Alive, EpochName)>,
-    pub standings: BTreeMap<NodeName, (u16, Timestamp)>,
-    pub failures: FailureAges,
+    planned: Option<(Index, Alive, EpochName)>,
+    standings: BTreeMap<NodeName, (u16, Timestamp)>,
+    failures: FailureAges,
     /// Machines and resources that flap.
-    pub flaps: FlapDamping,
+    flaps: FlapDamping,
     /// How many placements the driver was asked for.
     #[serde(default)]
-    pub placements: u64,
+    placements: u64,
     /// What is still to be planned.
     #[serde(skip)]
-    pub plans: Plans,
+    plans: Plans,
+}
+
+/// Read access for the other parts.
+impl Dc {
+    pub(crate) fn failures(&self) -> &FailureAges {
+        &self.failures
+    }
+
+    pub(crate) fn flaps(&self) -> &FlapDamping {
+        &self.flaps
+    }
+
+    pub(crate) fn plans(&self) -> &Plans {
+        &self.plans
+    }
 }
 
 /// Whether a voter that is not admitted may be: among more than two it must be alive for a majority, and not on its
@@ -54,7 +69,7 @@ fn may_come_back(cluster: &Cluster, claimed: &Heartbeat) -> bool {
 }
 
 fn without_disk(cluster: &Cluster) -> BTreeSet<NodeName> {
-    let names = cluster.config.cluster.nodes.iter();
+    let names = cluster.config().cluster.nodes.iter();
     names.filter(|name| cluster.says_it_cannot_write(name)).cloned().collect()
 }
 
@@ -62,20 +77,20 @@ fn without_disk(cluster: &Cluster) -> BTreeSet<NodeName> {
 pub(crate) fn propose_configuration(cluster: &mut Cluster, fx: &mut Effects, now: Timestamp) {
     let Some(record) = cluster.record_with_pending() else { return };
     let empty = record.node_order.is_empty();
-    let differs = record.digest != cluster.digest.1 || cluster.names_others(record);
+    let differs = record.digest != cluster.digest().1 || cluster.names_others(record);
     if !empty && !differs {
         return;
     }
     // They founded by the same ha.cf: if one has changed since, this list may not be theirs.
-    let has_other_files = |voter| cluster.voter_heartbeat(voter).is_some_and(|it| it.digest.0 != cluster.digest.0);
+    let has_other_files = |voter| cluster.voter_heartbeat(voter).is_some_and(|it| it.digest.0 != cluster.digest().0);
     if empty && record.voters.iter().any(has_other_files) {
         return;
     }
-    let others = cluster.members.peers().filter(|(_, peer)| peer.is_alive());
+    let others = cluster.members().peers().filter(|(_, peer)| peer.is_alive());
     let claimed: Vec<(u64, u64)> =
         others.filter_map(|(_, peer)| peer.last_heartbeat.as_ref()).map(|claimed| claimed.digest).collect();
-    let all_here = claimed.len() + 1 == cluster.config.cluster.nodes.len();
-    let agree = claimed.iter().all(|digest| *digest == cluster.digest);
+    let all_here = claimed.len() + 1 == cluster.config().cluster.nodes.len();
+    let agree = claimed.iter().all(|digest| *digest == cluster.digest());
     if empty || (agree && all_here) {
         let entry = cluster.whole_configuration();
         // A machine that still votes, or may run something, is not forgotten because no file names it.
@@ -100,7 +115,7 @@ pub(crate) fn propose_graph(cluster: &mut Cluster) {
 
 /// A node that wants to stop leaves the voters when nothing may be active there (R-LEAVE-1).
 pub(crate) fn let_leavers_go(cluster: &mut Cluster) {
-    for name in cluster.leaving.clone() {
+    for name in cluster.leaving().clone() {
         let Some(record) = cluster.record_with_pending() else { return };
         let free = record.active_on(&name).next().is_none();
         let votes = record.voters.iter().any(|voter| voter.name == name);
@@ -110,8 +125,8 @@ pub(crate) fn let_leavers_go(cluster: &mut Cluster) {
             continue;
         }
         if votes && others && !cluster.is_many() {
-            if !cluster.ledger.has_undecided() {
-                cluster.ledger.remove_voters(&[name]);
+            if !cluster.ledger().has_undecided() {
+                cluster.ledger_mut().remove_voters(&[name]);
             }
         } else if (!votes || cluster.is_many()) && member == Some(MemberState::Admitted) {
             cluster.propose(Entry::Left { node: name });
@@ -137,19 +152,19 @@ pub(crate) fn propose_admissions(
         record.nodes.get(name).is_some_and(|known| !is_known(known))
     };
     let mut wanted = Vec::new();
-    let identity = cluster.ledger.identity();
-    if is_new(&cluster.local, identity, cluster.incarnation) {
-        wanted.push((cluster.local.clone(), identity, cluster.incarnation, Vec::new()));
+    let identity = cluster.ledger().identity();
+    if is_new(cluster.local(), identity, cluster.incarnation()) {
+        wanted.push((cluster.local().clone(), identity, cluster.incarnation(), Vec::new()));
     }
     let voters = record.voters.iter().map(|voter| (&voter.name, voter.identity));
     for (name, identity) in voters.chain(without_a_vote(cluster, record)) {
-        let Some(peer) = cluster.members.peer(name).filter(|peer| peer.is_alive() && !peer.is_cloned()) else {
+        let Some(peer) = cluster.members().peer(name).filter(|peer| peer.is_alive() && !peer.is_cloned()) else {
             continue;
         };
         let claimed = peer
             .last_heartbeat
             .as_ref()
-            .filter(|claimed| claimed.epoch.as_ref() == cluster.ledger.epoch() && claimed.identity == identity);
+            .filter(|claimed| claimed.epoch.as_ref() == cluster.ledger().epoch() && claimed.identity == identity);
         // R-JOIN-3: whoever was lost has applied that first; and who is dead for the others would be lost again.
         let back = |claimed: &&Arc<Heartbeat>| {
             is_new(name, identity, claimed.incarnation)
@@ -163,8 +178,8 @@ pub(crate) fn propose_admissions(
             wanted.push((name.clone(), identity, claimed.incarnation, Vec::new()));
         }
     }
-    for (name, join) in &epoch.joins {
-        let current = cluster.members.peer(name).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation);
+    for (name, join) in epoch.joins() {
+        let current = cluster.members().peer(name).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation);
         let is_new = is_new(name, join.identity, join.incarnation);
         if current == Some(join.incarnation) && !cluster.is_refused(name) && is_new {
             wanted.push((name.clone(), join.identity, join.incarnation, join.may_run.clone()));
@@ -194,7 +209,7 @@ fn propose_admission(
         return;
     }
     let gone = cluster.is_many() && known.member == MemberState::Left;
-    if cluster.leaving.contains(&name) && (!votes || gone) {
+    if cluster.leaving().contains(&name) && (!votes || gone) {
         return;
     }
     let is_first_admission = known.admission == Admission::default();
@@ -224,18 +239,18 @@ fn propose_admission(
 impl Dc {
     /// What nodes can serve, as their heartbeats say: carriers at once, ping counts when they have stood for a lease.
     pub(crate) fn propose_standings(&mut self, cluster: &mut Cluster, now: Timestamp) {
-        let timing = cluster.config.cluster.timing;
+        let timing = cluster.config().cluster.timing;
         let lease = timing.lease();
         let own = (
-            cluster.connectivity.unservable(now, timing.carrier_grace),
-            cluster.connectivity.pings(now, timing.deadping),
+            cluster.connectivity().unservable(now, timing.carrier_grace),
+            cluster.connectivity().pings(now, timing.deadping),
         );
-        let alive = cluster.members.peers().filter(|(_, peer)| peer.is_alive());
+        let alive = cluster.members().peers().filter(|(_, peer)| peer.is_alive());
         let claims = alive.filter_map(|(name, peer)| Some((name, peer.last_heartbeat.as_deref()?)));
         // Counts are compared with each other: they are taken over together, when all have stood for a lease (R-MEM-9).
         let mut settled = true;
         let counts = claims.clone().map(|(name, claimed)| (name, claimed.pings.0));
-        for (name, count) in counts.chain([(&cluster.local, own.1.0)]) {
+        for (name, count) in counts.chain([(cluster.local(), own.1.0)]) {
             match self.standings.get(name) {
                 Some((known, since)) if *known == count => settled &= now.since(*since) >= lease,
                 _ => {
@@ -244,9 +259,9 @@ impl Dc {
                 }
             }
         }
-        let Some(record) = cluster.pending_record.as_ref().or(cluster.ledger.record()) else { return };
+        let Some(record) = cluster.pending_record().or(cluster.ledger().record()) else { return };
         let mut entries: Vec<Entry> = Vec::new();
-        entries.extend(standing_entry(record, &cluster.local, own.0.iter(), Some(own.1).filter(|_| settled)));
+        entries.extend(standing_entry(record, cluster.local(), own.0.iter(), Some(own.1).filter(|_| settled)));
         for (name, claimed) in claims {
             let pings = Some(claimed.pings).filter(|_| settled);
             let unservable = spelt_out(record, &claimed.unservable);
@@ -260,17 +275,17 @@ impl Dc {
     /// When time alone lets the DC go on: with groups that are left to be planned, or with a count of ping targets that will
     /// have stood for a lease (R-MEM-9). None: it is not for this node to say.
     pub(crate) fn settled_at(&self, cluster: &Cluster) -> Option<Timestamp> {
-        let lease = cluster.config.cluster.timing.lease();
+        let lease = cluster.config().cluster.timing.lease();
         let ends = self.standings.values().map(|(_, since)| *since + lease);
-        let settled = ends.filter(|at| *at > cluster.last_wake_at);
-        settled.chain(self.plans_due(cluster)).filter(|_| cluster.ledger.is_dc()).min()
+        let settled = ends.filter(|at| *at > cluster.last_wake_at());
+        settled.chain(self.plans_due(cluster)).filter(|_| cluster.ledger().is_dc()).min()
     }
 
     /// Who is there, for the scheduler.
     pub(crate) fn alive(&self, cluster: &Cluster) -> Alive {
         let mut alive: BTreeSet<NodeName> = cluster.others().filter(|name| cluster.is_there(name)).cloned().collect();
-        alive.insert(cluster.local.clone());
-        let (leaving, without_disk) = (cluster.leaving.clone(), without_disk(cluster));
+        alive.insert(cluster.local().clone());
+        let (leaving, without_disk) = (cluster.leaving().clone(), without_disk(cluster));
         let (rules, graph, failing) = cluster.planning_inputs();
         let (quarantined, foreign) = (self.quarantined(cluster), cluster.foreign_addresses());
         Alive {
@@ -283,6 +298,12 @@ impl Dc {
             graph: graph.clone(),
             failing,
         }
+    }
+
+    /// Forgets a node that ha.cf no longer names.
+    pub(crate) fn forget_node(&mut self, node: &NodeName) {
+        self.standings.remove(node);
+        self.flaps.forget_node(node);
     }
 }
 

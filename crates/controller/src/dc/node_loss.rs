@@ -18,7 +18,7 @@ use hearth_types::{Admission, NodeName, ResourceId, Timestamp, by_any_clock};
 use std::collections::BTreeSet;
 
 fn is_revoked_somewhere(cluster: &Cluster, node: &NodeName, admission: Admission) -> bool {
-    cluster.ledger.is_revoked(node, admission)
+    cluster.ledger().is_revoked(node, admission)
         || cluster.count_voters(false, |heartbeat| {
             let mut revoked = heartbeat.statement.iter().flat_map(|statement| &statement.revoked);
             revoked.any(|it| it.node == *node && it.admission >= admission)
@@ -39,10 +39,10 @@ pub(crate) fn judge_losses(
         return;
     }
     let Some(record) = cluster.record_with_pending() else { return };
-    let settled = !cluster.ledger.has_undecided();
+    let settled = !cluster.ledger().has_undecided();
     let owed = |(name, known): (&NodeName, &NodeRecord)| {
         // What was only proposed nobody has judged yet.
-        let applied = cluster.ledger.record().and_then(|record| record.nodes.get(name));
+        let applied = cluster.ledger().record().and_then(|record| record.nodes.get(name));
         let judged = applied.is_some_and(|applied| applied.admission == known.admission);
         let (node, admission) = (name, known.admission);
         if known.member != MemberState::Admitted || !judged {
@@ -72,7 +72,7 @@ pub(crate) fn judge_losses(
 /// Machines of nodes that are lost, or left in order, which came up without their state, or are too old to use it, and,
 /// by their own word, run nothing.
 fn take_resignations(cluster: &mut Cluster, epoch: &EpochState) {
-    for (node, join) in epoch.joins.clone() {
+    for (node, join) in epoch.joins().clone() {
         let Some(record) = cluster.record_with_pending() else { return };
         let Some(known) = record.nodes.get(&node) else { continue };
         let admission = known.admission;
@@ -80,7 +80,7 @@ fn take_resignations(cluster: &mut Cluster, epoch: &EpochState) {
         let owes = known.identity.is_some() || record.active_on(&node).next().is_some();
         let gone = matches!(known.member, MemberState::Lost | MemberState::Left);
         let another = known.identity.is_some_and(|identity| identity != join.identity);
-        let current = cluster.members.peer(&node).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation);
+        let current = cluster.members().peer(&node).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation);
         if gone
             && owes
             && (another || cluster.is_refused(&node))
@@ -99,7 +99,7 @@ fn prove(cluster: &mut Cluster, epoch: &EpochState, fx: &mut Effects, now: Times
         let Some(silent) = epoch.proven_for(cluster, now, &node, admission) else { continue };
         let Some(record) = cluster.record_with_pending() else { return };
         let gated =
-            cluster.members.peer(&node).and_then(|peer| peer.last_heartbeat.as_ref()).map(|claimed| &claimed.gated);
+            cluster.members().peer(&node).and_then(|peer| peer.last_heartbeat.as_ref()).map(|claimed| &claimed.gated);
         let expired = silent >= cluster.lifetime() + EXPIRES_WITHIN;
         let is_free = |id: &&ResourceId| expired || gated.is_some_and(|gated| names(gated, id));
         let addresses: BTreeSet<ResourceId> = provable_on(record, &node).filter(is_free).cloned().collect();
@@ -123,26 +123,26 @@ fn prove(cluster: &mut Cluster, epoch: &EpochState, fx: &mut Effects, now: Times
 /// Voters that are gone make room where nobody can take their vote (R-LEDGER-4): five shrink to three, three stay three.
 /// Odd lists only, or a voter would be given up for nothing.
 pub(crate) fn shrink_voters(cluster: &mut Cluster, lease: &Lease, now: Timestamp) {
-    let Some(record) = cluster.ledger.record() else { return };
+    let Some(record) = cluster.ledger().record() else { return };
     let (mut gone, voters) = (gone_voters(lease, cluster, now, record), record.voters.len());
     if gone.is_empty()
-        || cluster.ledger.has_undecided()
-        || !cluster.ledger.accepted_end().is_empty()
+        || cluster.ledger().has_undecided()
+        || !cluster.ledger().accepted_end().is_empty()
         || is_proving(cluster)
     {
         return;
     }
     // Whom ha.cf does not name any more does not come back: its vote goes, whatever number stays.
-    let listed = &cluster.config.cluster.nodes;
+    let listed = &cluster.config().cluster.nodes;
     let left: Vec<NodeName> = gone.iter().filter(|name| !listed.contains(name)).cloned().collect();
     if !left.is_empty() && voters - left.len() >= LEASE_VOTERS {
-        cluster.ledger.remove_voters(&left);
+        cluster.ledger_mut().remove_voters(&left);
         return;
     }
     if (voters - gone.len()).is_multiple_of(2) {
         gone.pop();
     }
     if !gone.is_empty() && voters - gone.len() >= LEASE_VOTERS && !has_spare(cluster) {
-        cluster.ledger.remove_voters(&gone);
+        cluster.ledger_mut().remove_voters(&gone);
     }
 }

@@ -99,7 +99,7 @@ impl Dc {
     /// When planning goes on by itself.
     pub(crate) fn plans_due(&self, cluster: &Cluster) -> Option<Timestamp> {
         // A moment later is another input.
-        self.plans.goes_on.then_some(Timestamp(cluster.last_wake_at.0 + 1))
+        self.plans.goes_on.then_some(Timestamp(cluster.last_wake_at().0 + 1))
     }
 
     /// The driver has made the placement of that number.
@@ -140,7 +140,7 @@ impl Dc {
         fencing: &mut Fencing,
         fx: &mut Effects,
     ) {
-        self.plans.begin(cluster.last_wake_at);
+        self.plans.begin(cluster.last_wake_at());
         self.plans.goes_on = false;
         if propose_adoptions(cluster, requests, fencing, fx) {
             return;
@@ -149,7 +149,7 @@ impl Dc {
         if (self.is_planned(cluster, record) && self.plans.are_made()) || fencing.waits_for_unseen(cluster, fx) {
             return;
         }
-        if cluster.ledger.undecided() >= ENTRIES || matches!(self.plans.asked, Some((_, false))) {
+        if cluster.ledger().undecided() >= ENTRIES || matches!(self.plans.asked, Some((_, false))) {
             // What is decided, or placed, brings the next input.
             return;
         }
@@ -184,10 +184,10 @@ impl Dc {
     /// Whether the plan was made for this record and for those who are there now.
     fn is_planned(&self, cluster: &Cluster, record: &Record) -> bool {
         let Some((applied, there, epoch)) = &self.planned else { return false };
-        let (nodes, (rules, _, failing)) = (&cluster.config.cluster.nodes, cluster.planning_inputs());
+        let (nodes, (rules, _, failing)) = (&cluster.config().cluster.nodes, cluster.planning_inputs());
         *applied == record.applied
             && *epoch == record.epoch
-            && there.leaving == cluster.leaving
+            && there.leaving == *cluster.leaving()
             && there.without_disk.iter().all(|name| nodes.contains(name))
             && nodes.iter().all(|name| there.without_disk.contains(name) == cluster.says_it_cannot_write(name))
             && there.quarantined == self.quarantined(cluster)
@@ -195,5 +195,15 @@ impl Dc {
             && there.rules == *rules
             && there.failing == failing
             && cluster.others().all(|name| there.alive.contains(name) == cluster.is_there(name))
+    }
+
+    /// Plans again with the next input, even if the cluster state has not changed.
+    pub(crate) fn replan(&mut self) {
+        self.planned = None;
+    }
+
+    /// Discards the planner's progress, so that it evaluates every group.
+    pub(crate) fn reset_plans(&mut self) {
+        self.plans = Plans::default();
     }
 }

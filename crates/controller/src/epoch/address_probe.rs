@@ -47,8 +47,8 @@ fn peer_is_late(cluster: &Cluster, now: Timestamp) -> bool {
         // Dozens of nodes that ask for hundreds of addresses would flood the network: who is given one asks then.
         Protocol::Majority => !cluster.record().is_some_and(is_large) && holder_is_late(cluster, now),
         Protocol::Pair(peer) => {
-            let silent = now.since(cluster.members.silent_since(peer)) >= cluster.config.cluster.timing.warntime;
-            silent || !cluster.members.is_alive(peer)
+            let silent = now.since(cluster.members().silent_since(peer)) >= cluster.config().cluster.timing.warntime;
+            silent || !cluster.members().is_alive(peer)
         }
         Protocol::Single => false,
     }
@@ -56,16 +56,16 @@ fn peer_is_late(cluster: &Cluster, now: Timestamp) -> bool {
 
 /// The node that may have an address by the record, and whether it is still counted on: then its answer is no news.
 fn holder_of<'a>(cluster: &'a Cluster, now: Timestamp, resource: &'a ResourceId) -> Option<(&'a NodeName, bool)> {
-    let record = cluster.ledger.record()?;
-    let holder = record.active_nodes(resource).find(|node| **node != cluster.local)?;
+    let record = cluster.ledger().record()?;
+    let holder = record.active_nodes(resource).find(|node| **node != *cluster.local())?;
     let lost = record.nodes.get(holder).is_none_or(|node| node.member == MemberState::Lost);
-    Some((holder, !lost && (cluster.is_many() || !cluster.members.is_dead(holder, now))))
+    Some((holder, !lost && (cluster.is_many() || !cluster.members().is_dead(holder, now))))
 }
 
 /// Whether something may be active on a lost peer that only its silence clears: it is asked until then.
 fn waits_for_silence(cluster: &Cluster, peer: &NodeName) -> bool {
-    let held_there = || cluster.ledger.record().is_some_and(|record| record.active_on(peer).next().is_some());
-    !cluster.members.is_alive(peer) && held_there()
+    let held_there = || cluster.ledger().record().is_some_and(|record| record.active_on(peer).next().is_some());
+    !cluster.members().is_alive(peer) && held_there()
 }
 
 impl EpochState {
@@ -79,13 +79,13 @@ impl EpochState {
         now: Timestamp,
     ) {
         // What the disk holds up is judged again when that is back.
-        let decided = cluster.ledger.is_sole() && lease.confirmed && !cluster.is_held_up();
+        let decided = cluster.ledger().is_sole() && lease.confirmed() && !cluster.is_held_up();
         let late = peer_is_late(cluster, now) && !decided;
-        let needed = &resources.needs_wire;
+        let needed = resources.needs_wire();
         let wanted: Cow<'_, BTreeSet<ResourceId>> = match late {
             true => {
                 let held = lease.held_addresses(resources);
-                let others = resources.guarded.iter().map(|spec| &spec.id).filter(|id| !held.contains(*id));
+                let others = resources.guarded().iter().map(|spec| &spec.id).filter(|id| !held.contains(*id));
                 Cow::Owned(needed.iter().chain(others).cloned().collect())
             }
             false => Cow::Borrowed(needed),
@@ -97,7 +97,7 @@ impl EpochState {
         }
         let silent = cluster.peer().filter(|peer| late || waits_for_silence(cluster, peer));
         // Refused packets count only while their address answers (R-MEM-6).
-        let is_refused = |peer: &NodeName| cluster.members.refused_of(peer, now).is_some();
+        let is_refused = |peer: &NodeName| cluster.members().refused_of(peer, now).is_some();
         let peers: BTreeSet<NodeName> =
             silent.or_else(|| cluster.only_other().filter(is_refused)).into_iter().collect();
         if peers != self.probed_peers {
@@ -118,11 +118,11 @@ impl EpochState {
         hardware: String,
     ) {
         let claimed = |peer: &PeerView| peer.last_heartbeat.as_ref().is_some_and(|it| names(&it.gated, &resource));
-        let gated = cluster.members.peers().any(|(_, peer)| claimed(peer));
+        let gated = cluster.members().peers().any(|(_, peer)| claimed(peer));
         // Three in a row are lost by chance, nine are not, and nothing else shows that the kernel of a frozen machine has it.
         let counts_from = if gated { now } else { now + cluster.silence() * 2 };
         self.answered(counts_from, &resource, &hardware);
-        if !cluster.ledger.has_no_epoch() {
+        if !cluster.ledger().has_no_epoch() {
             self.tell_answer(cluster, fx, now, &resource, &hardware);
         }
     }
@@ -206,7 +206,7 @@ impl EpochState {
     /// The wire is asked: behind a pause all that is known of its silence begins anew (R-TAKE-6).
     fn note_question(&mut self, cluster: &mut Cluster, now: Timestamp) {
         let silence = cluster.silence();
-        if cluster.connectivity.wire.asked(now, silence) {
+        if cluster.connectivity_mut().wire.asked(now, silence) {
             for resource in self.asked_wire.clone() {
                 self.trouble(&resource, "it has not been asked for a while".to_owned());
             }
@@ -222,20 +222,20 @@ impl EpochState {
         resource: &ResourceId,
         doubted: Option<&String>,
     ) -> Option<(bool, Option<String>)> {
-        if cluster.connectivity.wire.has_just_taken(now, resource) {
+        if cluster.connectivity().wire.has_just_taken(now, resource) {
             return None;
         }
         let (silent, answered_by) = self.wire_is_clear(now, resource, cluster.silence());
-        let clear = silent && doubted.is_none() && cluster.connectivity.wire.is_asked(now, cluster.silence());
+        let clear = silent && doubted.is_none() && cluster.connectivity().wire.is_asked(now, cluster.silence());
         let mut found = (clear, answered_by.or_else(|| doubted.cloned()));
         // Looked for last: with hundreds of addresses every input would look for each among all.
-        let is_told = |found: &(bool, Option<String>)| resources.told_wire.get(resource) == Some(found);
-        if !is_told(&found) && resources.guarded.iter().any(|spec| spec.id == *resource && !spec.wire_check) {
+        let is_told = |found: &(bool, Option<String>)| resources.told_wire().get(resource) == Some(found);
+        if !is_told(&found) && resources.guarded().iter().any(|spec| spec.id == *resource && !spec.wire_check) {
             found = (true, None);
         }
         let is_news = !is_told(&found);
         is_news.then(|| {
-            resources.told_wire.insert(resource.clone(), found.clone());
+            resources.note_address_check(resource, found.clone());
             found
         })
     }

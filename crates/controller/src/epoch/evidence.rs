@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// Returns the protection that ha.cf configures. A tiebreaker has no effect on a single node.
 pub(crate) fn policy(cluster: &Cluster) -> Policy {
-    let settings = &cluster.config.cluster;
+    let settings = &cluster.config().cluster;
     let has_peer = settings.nodes.len() > 1;
     Policy {
         fencing: settings.fencing.is_configured(),
@@ -29,16 +29,16 @@ impl EpochState {
     /// Returns why this node needs a takeover decision. `None` if it is working with its peer, is running alone with
     /// nothing left to take over, or is not one of a pair.
     pub(super) fn situation(&self, cluster: &Cluster, lease: &Lease) -> Option<Situation> {
-        if may_resume_alone(cluster) && !lease.confirmed {
+        if may_resume_alone(cluster) && !lease.confirmed() {
             return Some(Situation::Reboot);
         }
         let peer = cluster.only_other()?;
         let Some(record) = cluster.record() else { return Some(Situation::FirstStart) };
-        if !lease.confirmed {
+        if !lease.confirmed() {
             Some(Situation::Survivor)
-        } else if cluster.members.is_alive(&peer) && !self.has_resigned(cluster) {
+        } else if cluster.members().is_alive(&peer) && !self.has_resigned(cluster) {
             None
-        } else if cluster.ledger.is_sole() {
+        } else if cluster.ledger().is_sole() {
             record.active_on(&peer).next().map(|_| Situation::LostAgain)
         } else {
             Some(Situation::Survivor)
@@ -54,7 +54,7 @@ impl EpochState {
         situation: Situation,
         now: Timestamp,
     ) -> PeerEvidence {
-        let (members, timing) = (&cluster.members, &cluster.config.cluster.timing);
+        let (members, timing) = (cluster.members(), &cluster.config().cluster.timing);
         let other = cluster.only_other();
         let peer = other.as_ref();
         let lost_at = match (situation, peer) {
@@ -83,7 +83,7 @@ impl EpochState {
     }
 
     fn host_probe(&self, cluster: &Cluster, peer: &NodeName, now: Timestamp) -> HostProbe {
-        let lease = cluster.config.cluster.timing.lease();
+        let lease = cluster.config().cluster.timing.lease();
         match self.peer_answered.get(peer).map(|at| *at + lease) {
             Some(until) if now < until => HostProbe::Answering { until },
             _ if cluster.addresses_to_ask(peer).is_empty() => HostProbe::NoAddress,
@@ -94,17 +94,17 @@ impl EpochState {
 
     /// Returns true if the other voter has reported that it no longer votes in this epoch.
     pub(crate) fn has_resigned(&self, cluster: &Cluster) -> bool {
-        self.resigned.as_ref().is_some_and(|epoch| Some(epoch) == cluster.ledger.epoch())
+        self.resigned.as_ref().is_some_and(|epoch| Some(epoch) == cluster.ledger().epoch())
     }
 }
 
 /// Returns the most serious fault of this node.
 fn local_fault(cluster: &Cluster, lease: &Lease) -> Option<LocalFault> {
     let faults = [
-        (cluster.disk_failed.is_some(), LocalFault::CannotWrite),
+        (cluster.disk_failed().is_some(), LocalFault::CannotWrite),
         (lease.is_suspended(), LocalFault::Listening),
         (cluster.own_refusal().is_some(), LocalFault::VersionRefused),
-        (cluster.shutdown.is_some(), LocalFault::ShuttingDown),
+        (cluster.shutdown().is_some(), LocalFault::ShuttingDown),
         (lease.is_cut_off(cluster), LocalFault::Isolated),
     ];
     faults.into_iter().find_map(|(applies, fault)| applies.then_some(fault))
@@ -125,7 +125,7 @@ fn other_rules(cluster: &Cluster, fencing: &Fencing, situation: Situation, peer:
     let rules = match situation {
         Situation::Survivor | Situation::LostAgain => return None,
         Situation::FirstStart => {
-            let heartbeat = cluster.members.peer(peer).and_then(|view| view.last_heartbeat.as_ref());
+            let heartbeat = cluster.members().peer(peer).and_then(|view| view.last_heartbeat.as_ref());
             let was_in_epoch = heartbeat.is_some_and(|heartbeat| heartbeat.epoch.is_some());
             vec![
                 (!cluster.unlisted_voters(peer).is_empty(), OtherRules::OtherVoters),
@@ -147,17 +147,17 @@ fn other_rules(cluster: &Cluster, fencing: &Fencing, situation: Situation, peer:
 }
 
 fn pings(cluster: &Cluster, now: Timestamp) -> Pings {
-    let lease = cluster.config.cluster.timing.lease();
-    match cluster.connectivity.pings(now, lease) {
+    let lease = cluster.config().cluster.timing.lease();
+    match cluster.connectivity().pings(now, lease) {
         (reached, total) if reached * 2 <= total => Pings::Minority,
-        _ => Pings::Majority { stable_at: now + lease.saturating_sub(cluster.connectivity.favoured_for(now, lease)) },
+        _ => Pings::Majority { stable_at: now + lease.saturating_sub(cluster.connectivity().favoured_for(now, lease)) },
     }
 }
 
 fn disk_lock(cluster: &Cluster, lease: &Lease, peer: &NodeName, now: Timestamp) -> Option<DiskLock> {
-    cluster.config.cluster.tiebreaker_disk.as_ref()?;
+    cluster.config().cluster.tiebreaker_disk.as_ref()?;
     let since = lease.claimed_since(cluster, now).ok()?;
-    let reset = if lease.confirmed { Duration::ZERO } else { unheard_is_reset_within(cluster, peer) };
+    let reset = if lease.confirmed() { Duration::ZERO } else { unheard_is_reset_within(cluster, peer) };
     Some(DiskLock {
         lease_expires_at: since + claim_wait(cluster, peer).max(reset),
         reset_at: watchdog_of(cluster, peer).map(|timeout| reset_beyond_doubt_at(cluster, peer, timeout, since)),

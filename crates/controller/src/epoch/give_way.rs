@@ -20,8 +20,8 @@ use hearth_wire::NodeStatus;
 /// Whether the other one takes part in the same and can write itself: else nobody would be better off.
 pub(crate) fn could_go_on(cluster: &Cluster, peer: &NodeName) -> bool {
     let claimed =
-        cluster.members.peer(peer).filter(|peer| peer.is_alive()).and_then(|peer| peer.last_heartbeat.as_ref());
-    claimed.is_some_and(|it| it.epoch.as_ref() == cluster.ledger.epoch() && it.status == NodeStatus::Active)
+        cluster.members().peer(peer).filter(|peer| peer.is_alive()).and_then(|peer| peer.last_heartbeat.as_ref());
+    claimed.is_some_and(|it| it.epoch.as_ref() == cluster.ledger().epoch() && it.status == NodeStatus::Active)
 }
 
 /// And that it takes no part in that epoch any more.
@@ -32,10 +32,10 @@ pub(crate) fn say_that_nothing_runs(
     given_up: Option<EpochName>,
 ) {
     let join = Join {
-        identity: cluster.ledger.identity(),
-        incarnation: cluster.incarnation,
+        identity: cluster.ledger().identity(),
+        incarnation: cluster.incarnation(),
         may_run: Vec::new(),
-        number_seen: cluster.ledger.number_seen(),
+        number_seen: cluster.ledger().number_seen(),
         overlap_ms: None,
         given_up: given_up.into_iter().collect(),
     };
@@ -52,12 +52,13 @@ impl EpochState {
         resources: &Resources,
         peer: &NodeName,
     ) {
-        let Some(view) = cluster.members.peer(peer).filter(|view| view.is_alive()) else { return };
+        let Some(view) = cluster.members().peer(peer).filter(|view| view.is_alive()) else { return };
         let theirs =
             view.last_heartbeat.as_ref().filter(|it| it.status == NodeStatus::Active).and_then(|it| it.epoch.clone());
         let run = view.incarnation;
-        let has_looked = (resources.shadow_probed || resources.probes_done) && !resources.executor.holds_anything();
-        if theirs.is_none() || theirs.as_ref() == cluster.ledger.epoch() || !has_looked || self.idle_told == run {
+        let has_looked =
+            (resources.shadow_probed() || resources.probes_done()) && !resources.executor().holds_anything();
+        if theirs.is_none() || theirs.as_ref() == cluster.ledger().epoch() || !has_looked || self.idle_told == run {
             return;
         }
         self.idle_told = run;
@@ -73,11 +74,11 @@ pub(crate) fn makes_room(
     now: Timestamp,
     peer: &NodeName,
 ) -> bool {
-    let Some(record) = cluster.ledger.record() else { return false };
+    let Some(record) = cluster.ledger().record() else { return false };
     if !record.model.groups.iter().any(|group| waits_for_disk(resources, cluster, record, group)) {
         return false;
     }
-    let moves = |id| matches!(resources.executor.local_state(id), LocalState::Starting | LocalState::Stopping);
+    let moves = |id| matches!(resources.executor().local_state(id), LocalState::Starting | LocalState::Stopping);
     if record.model.resources().any(|(_, spec)| moves(&spec.id)) {
         return false;
     }
@@ -92,11 +93,11 @@ pub(crate) fn makes_room(
 /// Whether a group does not run, and would if this node could write. What the other one was given it starts by itself, and
 /// what has failed waits for somebody.
 fn waits_for_disk(resources: &Resources, cluster: &Cluster, record: &Record, group: &GroupSpec) -> bool {
-    let runs = |id| resources.executor.local_state(id) == LocalState::Started;
+    let runs = |id| resources.executor().local_state(id) == LocalState::Started;
     let fails = || record.failures.keys().any(|(id, ..)| group.resources.iter().any(|member| member.id == *id));
     let members = record.overrides.enabled_members(group);
     match record.assignments.get(&group.id) {
-        Some(assignment) if assignment.node == cluster.local => !members.iter().all(|it| runs(&it.id)),
+        Some(assignment) if assignment.node == *cluster.local() => !members.iter().all(|it| runs(&it.id)),
         Some(_) => false,
         None => !fails() && !members.is_empty(),
     }

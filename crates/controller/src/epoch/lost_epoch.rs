@@ -32,10 +32,10 @@ pub(crate) struct LostEpochs {
 /// Whether a rival epoch is a matter of two machines, which compare offers: nobody else votes there or here. By who
 /// votes and not by the files, or two that go on alone while the list of nodes changes would never compare.
 pub(crate) fn is_between_two(cluster: &Cluster, heartbeat: &Heartbeat) -> bool {
-    let Some(record) = cluster.ledger.record() else { return false };
+    let Some(record) = cluster.ledger().record() else { return false };
     let sole = record.voters.len() == 1 || heartbeat.voters.len() == 1;
     let mut voters = record.voters.iter().map(|voter| &voter.name).chain(&heartbeat.voters);
-    (sole || !cluster.is_many()) && voters.all(|name| [&cluster.local, &heartbeat.from].contains(&name))
+    (sole || !cluster.is_many()) && voters.all(|name| [cluster.local(), &heartbeat.from].contains(&name))
 }
 
 impl EpochState {
@@ -45,7 +45,7 @@ impl EpochState {
         if !cluster.is_many() {
             return;
         }
-        let alive = cluster.members.peers().filter(|(_, peer)| peer.is_alive());
+        let alive = cluster.members().peers().filter(|(_, peer)| peer.is_alive());
         let claims = alive.filter_map(|(name, peer)| Some((name.clone(), peer.last_heartbeat.as_ref()?.epoch.clone())));
         for (name, epoch) in claims {
             match epoch {
@@ -58,8 +58,8 @@ impl EpochState {
     /// The same of a listed node that does not hear this one, and goes by another ha.cf: it may have gone on without the
     /// nodes that would found. That may be a recording, and so it only lets them wait.
     pub(crate) fn note_epoch_of_unheard(&mut self, cluster: &Cluster, heartbeat: &Heartbeat) {
-        let founds = cluster.ledger.has_no_epoch() && cluster.is_many();
-        if let Some(epoch) = heartbeat.epoch.as_ref().filter(|_| founds && heartbeat.digest.0 != cluster.digest.0) {
+        let founds = cluster.ledger().has_no_epoch() && cluster.is_many();
+        if let Some(epoch) = heartbeat.epoch.as_ref().filter(|_| founds && heartbeat.digest.0 != cluster.digest().0) {
             self.forgotten.heard_of.entry(heartbeat.from.clone()).or_insert_with(|| epoch.clone());
         }
     }
@@ -72,8 +72,8 @@ impl EpochState {
 
     /// Whom a node without an epoch waits for, if those that have one cannot let it in by themselves.
     pub(crate) fn waits_to_be_let_in(&self, cluster: &Cluster) -> Option<String> {
-        let away = || self.forgotten.heard_of.iter().find(|(name, _)| !cluster.members.is_alive(name));
-        let alive = cluster.members.peers().filter(|(_, peer)| peer.is_alive());
+        let away = || self.forgotten.heard_of.iter().find(|(name, _)| !cluster.members().is_alive(name));
+        let alive = cluster.members().peers().filter(|(_, peer)| peer.is_alive());
         let claimed =
             alive.filter_map(|(_, peer)| peer.last_heartbeat.as_ref()).filter(|claimed| claimed.epoch.is_some());
         let claimed: Vec<&Heartbeat> = claimed.map(|claimed| &**claimed).collect();
@@ -101,15 +101,16 @@ impl EpochState {
     /// Voters that are there without a memory of this epoch, once they are so many that the others
     /// are no majority. Nobody may decide for it then (R-LEDGER-3), and a person is told.
     pub(crate) fn forgotten_by(&self, cluster: &Cluster) -> Option<Vec<String>> {
-        let record = cluster.ledger.record().filter(|record| cluster.is_many() || record.node_order.len() > 2)?;
+        let record = cluster.ledger().record().filter(|record| cluster.is_many() || record.node_order.len() > 2)?;
         self.voters_gone(cluster, record)
     }
 
     fn voters_gone(&self, cluster: &Cluster, record: &Record) -> Option<Vec<String>> {
         let forgot = |voter: &&Voter| {
-            let claimed = cluster.members.peer(&voter.name).filter(|peer| peer.is_alive())?.last_heartbeat.as_ref()?;
+            let claimed =
+                cluster.members().peer(&voter.name).filter(|peer| peer.is_alive())?.last_heartbeat.as_ref()?;
             let gave_up = self.joins.get(&voter.name).is_some_and(|join| join.given_up.contains(&record.epoch));
-            let relation = cluster.ledger.relation(claimed.epoch.as_ref(), &claimed.lineage);
+            let relation = cluster.ledger().relation(claimed.epoch.as_ref(), &claimed.lineage);
             let elsewhere = matches!(relation, Relation::Rival);
             // Whose disk was put back comes as another one, too, and may not have said so yet.
             let comes_anew =
@@ -130,10 +131,10 @@ impl EpochState {
         fx: &mut Effects,
         now: Timestamp,
     ) {
-        let is_empty = cluster.ledger.record().is_some_and(|record| record.node_order.is_empty());
+        let is_empty = cluster.ledger().record().is_some_and(|record| record.node_order.is_empty());
         let Some(gone) = is_empty.then(|| self.forgotten_by(cluster)).flatten() else { return };
         let text = format!("{} lost the cluster state before anything was decided: it is begun anew.", gone.join(", "));
-        fx.events.record_cause(now, Severity::Warning, "left-out", cluster.local.clone(), text);
+        fx.events.record_cause(now, Severity::Warning, "left-out", cluster.local().clone(), text);
         self.stop_by_own_record(cluster, resources, lease, fx, now);
     }
 
@@ -149,7 +150,7 @@ impl EpochState {
         now: Timestamp,
         heartbeat: &Heartbeat,
     ) {
-        let Some(epoch) = cluster.ledger.epoch().cloned() else { return };
+        let Some(epoch) = cluster.ledger().epoch().cloned() else { return };
         let theirs = heartbeat.epoch.as_ref().map(ToString::to_string).unwrap_or_default();
         let peer = &heartbeat.from;
         if self.forgotten.foreign.as_ref() != Some(&epoch) {
@@ -160,23 +161,23 @@ impl EpochState {
         }
         self.forgotten.strangers.insert(peer.clone());
         // Also of two, where the other one has found a third: both sides would wait for ever.
-        let record = cluster.ledger.record();
+        let record = cluster.ledger().record();
         let why = match record.and_then(|record| self.voters_gone(cluster, record)) {
             Some(gone) => format!("Most nodes have lost the cluster state {epoch} ({})", gone.join(", ")),
-            None if cluster.ledger.is_sole() && heartbeat.voters.len() > 1 => {
+            None if cluster.ledger().is_sole() && heartbeat.voters.len() > 1 => {
                 format!("Only this node has the cluster state {epoch}")
             }
             None => return,
         };
         let text = format!("{why}: this node stops its groups and joins {theirs}.");
-        fx.events.record_cause(now, Severity::Error, "split-lost", cluster.local.clone(), text);
-        let since = lease.last_together.unwrap_or(self.epoch_began_at);
+        fx.events.record_cause(now, Severity::Error, "split-lost", cluster.local().clone(), text);
+        let since = lease.last_together().unwrap_or(self.epoch_began_at);
         self.abandon_epoch(cluster, resources, lease, fx, now, OtherSide { peer, since, is_rival: true });
     }
 
     /// The DC: who comes over from another epoch runs what we cannot know, until it says otherwise.
     pub(crate) fn propose_strangers(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp) {
-        if let Some(record) = cluster.ledger.record() {
+        if let Some(record) = cluster.ledger().record() {
             // An epoch that began while who remembers another one was just being heard.
             let foreign = |epoch: &EpochName| {
                 epoch.number <= record.epoch.number && *epoch != record.epoch && !record.lineage.contains(epoch)
@@ -191,7 +192,7 @@ impl EpochState {
             if known.unclean.is_none() {
                 let running = record.model.resources().map(|(_, it)| it.id.clone()).collect();
                 let reason = "it comes from the other side of a split".to_owned();
-                let claimed = cluster.members.peer(&node).and_then(|peer| peer.last_heartbeat.as_ref());
+                let claimed = cluster.members().peer(&node).and_then(|peer| peer.last_heartbeat.as_ref());
                 let identity = claimed.map(|claimed| claimed.identity);
                 let text =
                     format!("{node} comes from the other side of a split: it stops what it ran there, then rejoins.");

@@ -4,7 +4,8 @@
 //! | --- | --- |
 //! | **may this node take over, or resume alone?** | `evidence`, `takeover`; the explanation in `waiting` |
 //! | does another machine use an address that is to be taken? | `address_probe` |
-//! | how does it come into an epoch? | `join`, `refused` |
+//! | has a lost node of three or more stopped? | `proofs` |
+//! | how does it come into an epoch? | `join`, `refused`, `voters` |
 //! | two epochs meet: who gives way? | `split_brain`; of three and more `lost_epoch` |
 //! | what may it start and keep? | `rights` |
 //! | its disk fails: may the other one have everything? | `give_way` |
@@ -39,34 +40,34 @@ use std::time::Duration;
 pub(crate) struct EpochState {
     asks: BTreeMap<ResourceId, Ask>,
     /// Since when the peer is asked whether it is there.
-    pub peer_asked_since: Option<Timestamp>,
+    peer_asked_since: Option<Timestamp>,
     peer_answered: BTreeMap<NodeName, Timestamp>,
-    pub resigned: Option<EpochName>,
+    resigned: Option<EpochName>,
     /// Since when the other one of two voters has said that it has no part in this epoch, and what may still run there.
     #[serde(default)]
     still_runs: Option<(Timestamp, Vec<ResourceId>)>,
     /// What this node waits for before it goes on.
     #[serde(default)]
-    pub waiting: Option<Waiting>,
+    waiting: Option<Waiting>,
     /// Who was asked to let this node in.
     #[serde(default)]
     asked_to_join: Repeats,
-    pub invited_at: Timestamp,
+    invited_at: Timestamp,
     /// Voters that were offered an epoch that they had missed.
     #[serde(default)]
     offered: Repeats,
     /// Nodes that take part without a vote, and when they were last handed the record of a new epoch.
-    pub handed: BTreeMap<NodeName, Timestamp>,
+    handed: BTreeMap<NodeName, Timestamp>,
     /// Since when an epoch is heard of that follows ours, and in which this node does not vote.
-    pub ahead_since: Option<Timestamp>,
+    ahead_since: Option<Timestamp>,
     /// Nodes that want to be let in.
-    pub joins: BTreeMap<NodeName, Join>,
+    joins: BTreeMap<NodeName, Join>,
     /// Who has said that it runs nothing, and in which run.
     #[serde(default)]
     idle: BTreeMap<NodeName, Incarnation>,
     /// To which run of the other one of two machines this one, which cannot write, has said that.
     #[serde(default)]
-    pub idle_told: Option<Incarnation>,
+    idle_told: Option<Incarnation>,
     rival: Option<Rival>,
     met: Option<Met>,
     split: Option<Split>,
@@ -74,20 +75,55 @@ pub(crate) struct EpochState {
     #[serde(default)]
     untold: Option<(Entry, Timestamp)>,
     /// Of three and more: epochs that voters have forgotten.
-    pub forgotten: LostEpochs,
+    forgotten: LostEpochs,
     /// Of the last split that this node lost, for status.
-    pub overlap: Option<Duration>,
+    overlap: Option<Duration>,
     /// When that was told.
     #[serde(default)]
-    pub overlap_at: Timestamp,
+    overlap_at: Timestamp,
     /// Length of that split for the other side, which asks for it when it lets this node in: no older split is told twice.
-    pub overlap_to_tell: Option<Duration>,
+    overlap_to_tell: Option<Duration>,
     /// When the current epoch began here.
-    pub epoch_began_at: Timestamp,
+    epoch_began_at: Timestamp,
     /// Addresses that the driver asks the wire for.
-    pub asked_wire: BTreeSet<ResourceId>,
+    asked_wire: BTreeSet<ResourceId>,
     /// Peers that it asks whether they are there.
-    pub probed_peers: BTreeSet<NodeName>,
+    probed_peers: BTreeSet<NodeName>,
+}
+
+/// Read access for the other parts.
+impl EpochState {
+    pub(crate) fn asked_wire(&self) -> &BTreeSet<ResourceId> {
+        &self.asked_wire
+    }
+
+    pub(crate) fn epoch_began_at(&self) -> Timestamp {
+        self.epoch_began_at
+    }
+
+    pub(crate) fn joins(&self) -> &BTreeMap<NodeName, Join> {
+        &self.joins
+    }
+
+    pub(crate) fn overlap(&self) -> Option<Duration> {
+        self.overlap
+    }
+
+    pub(crate) fn overlap_at(&self) -> Timestamp {
+        self.overlap_at
+    }
+
+    pub(crate) fn peer_asked_since(&self) -> Option<Timestamp> {
+        self.peer_asked_since
+    }
+
+    pub(crate) fn probed_peers(&self) -> &BTreeSet<NodeName> {
+        &self.probed_peers
+    }
+
+    pub(crate) fn waiting(&self) -> Option<&Waiting> {
+        self.waiting.as_ref()
+    }
 }
 
 impl EpochState {
@@ -134,5 +170,19 @@ impl EpochState {
         let silence = self.asks.values().filter_map(|ask| ask.forgets_at(silence));
         let rival = self.rival.as_ref().and_then(Rival::says_again_at);
         silence.chain(self.waiting.as_ref().and_then(|waiting| waiting.until)).chain(rival).filter(|at| *at > now).min()
+    }
+
+    /// Records that an epoch with these voters has begun.
+    pub(crate) fn on_epoch_began(&mut self, now: Timestamp, local: &NodeName, voters: &[NodeName]) {
+        self.epoch_began_at = now;
+        self.joins.retain(|name, _| !voters.contains(name));
+        if voters.iter().any(|name| name != local) {
+            self.overlap_to_tell = None;
+        }
+    }
+
+    /// Starts to probe the peers' addresses again, because a new one has become known.
+    pub(crate) fn restart_peer_probes(&mut self) {
+        self.probed_peers.clear();
     }
 }

@@ -21,7 +21,7 @@ pub(crate) fn unproven(record: Option<&Record>) -> Vec<(NodeName, Admission)> {
 /// Whether a proof of addresses is under way: it is finished before the voters change (R-LEASE-12). That of a watchdog
 /// takes longer than voters should be missed, and waits for the age of an epoch that begins meanwhile.
 pub(crate) fn is_proving(cluster: &Cluster) -> bool {
-    let record = cluster.ledger.record();
+    let record = cluster.ledger().record();
     let of_addresses =
         |(node, _): &(NodeName, Admission)| record.is_some_and(|record| provable_on(record, node).next().is_some());
     unproven(record).iter().any(of_addresses)
@@ -29,11 +29,12 @@ pub(crate) fn is_proving(cluster: &Cluster) -> bool {
 
 /// Asks the wire for addresses that somebody who is late may have to give up (R-TAKE-6).
 pub(crate) fn holder_is_late(cluster: &Cluster, now: Timestamp) -> bool {
-    let Some(record) = cluster.ledger.record() else { return false };
-    let warntime = cluster.config.cluster.timing.warntime;
-    let late =
-        |name: &NodeName| !cluster.members.is_alive(name) || now.since(cluster.members.silent_since(name)) >= warntime;
-    let others = record.nodes.keys().filter(|name| **name != cluster.local);
+    let Some(record) = cluster.ledger().record() else { return false };
+    let warntime = cluster.config().cluster.timing.warntime;
+    let late = |name: &NodeName| {
+        !cluster.members().is_alive(name) || now.since(cluster.members().silent_since(name)) >= warntime
+    };
+    let others = record.nodes.keys().filter(|name| **name != *cluster.local());
     // What was cleared without its old owner's word is asked for until somebody has it.
     let owed = !record.check_wire.is_empty();
     owed || others.into_iter().any(|name| addresses_on(record, name).next().is_some() && late(name))
@@ -49,7 +50,7 @@ impl EpochState {
         node: &NodeName,
         admission: Admission,
     ) -> Option<Duration> {
-        let record = cluster.ledger.record()?;
+        let record = cluster.ledger().record()?;
         let known = record.nodes.get(node)?;
         if known.member != MemberState::Lost || known.admission != admission {
             // Applied first: what was only proposed proves nothing.
@@ -58,16 +59,16 @@ impl EpochState {
         let mut ages = Vec::new();
         let mut epoch_age = self.epoch_age(cluster, now);
         for voter in &record.voters {
-            if voter.name == cluster.local {
-                let durable = |it: &&Revoked| it.admission >= admission && it.ticket <= cluster.durable_ticket;
-                let stated = cluster.revoked.get(node).filter(durable);
+            if voter.name == *cluster.local() {
+                let durable = |it: &&Revoked| it.admission >= admission && it.ticket <= cluster.durable_ticket();
+                let stated = cluster.revoked().get(node).filter(durable);
                 ages.extend(stated.map(|stated| now.since(cluster.last_vouched_at(node, stated))));
                 continue;
             }
             let Some(heartbeat) = cluster.voter_heartbeat(voter) else { continue };
             let Some(statement) = &heartbeat.statement else { continue };
             // What was stated has grown older since it arrived.
-            let heard_at = cluster.members.peer(&voter.name).map_or(now, |peer| peer.last_heard_at);
+            let heard_at = cluster.members().peer(&voter.name).map_or(now, |peer| peer.last_heard_at);
             let since = now.since(heard_at);
             epoch_age = epoch_age.max(Duration::from_millis(statement.epoch_age_ms.into()) + since);
             let revoked = statement.revoked.iter().find(|it| it.node == *node && it.admission >= admission);
@@ -75,7 +76,7 @@ impl EpochState {
         }
         ages.sort_unstable_by(|one, other| other.cmp(one));
         let youngest = ages.get(record.majority() - 1)?;
-        let margin = by_any_clock(cluster.config.cluster.timing.lease());
+        let margin = by_any_clock(cluster.config().cluster.timing.lease());
         youngest.min(&epoch_age).checked_sub(margin)
     }
 }

@@ -11,7 +11,7 @@ impl EpochState {
     fn word_of_refused(&self, cluster: &Cluster, name: &NodeName) -> Option<&Join> {
         let join = self.joins.get(name)?;
         let current =
-            cluster.members.peer(name).filter(|peer| peer.is_alive() && cluster.is_refused(name))?.incarnation;
+            cluster.members().peer(name).filter(|peer| peer.is_alive() && cluster.is_refused(name))?.incarnation;
         (current == Some(join.incarnation)).then_some(join)
     }
 

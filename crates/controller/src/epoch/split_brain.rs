@@ -118,7 +118,7 @@ impl EpochState {
             "There may have been a split-brain: both this node and {peer} may have served for up to {} ms. {end}.",
             overlap.as_millis()
         );
-        fx.events.record_cause(now, Severity::Error, "two-owners-possible", cluster.local.clone(), text);
+        fx.events.record_cause(now, Severity::Error, "two-owners-possible", cluster.local().clone(), text);
     }
 
     /// Advances the comparison with a diverged epoch, and the end of a lost split. A node that may start nothing (R-MEM-5),
@@ -154,7 +154,7 @@ impl EpochState {
         if let Some(rival) = self.rival.take().filter(|rival| heartbeat.epoch.is_none() && !rival.won) {
             // It gave up its epoch before its last word of the comparison arrived: what it ran may still run there.
             let all = || {
-                cluster.ledger.record().map(|record| record.model.resources().map(|(_, it)| it.id.clone()).collect())
+                cluster.ledger().record().map(|record| record.model.resources().map(|(_, it)| it.id.clone()).collect())
             };
             let took_turns = rival.theirs.as_ref().is_some_and(|theirs| rival.own.took_turns(theirs));
             let running = rival.theirs.map(|theirs| theirs.running).or_else(all).unwrap_or_default();
@@ -162,8 +162,8 @@ impl EpochState {
         }
         // Who stops needs no epoch. But the other one may wait to hear what runs here, and a stop that fails may never end.
         let is_stuck = |it: &Shutdown| !it.finished && now.since(it.since) >= SPLIT_TOLD_WITHIN;
-        let stays = cluster.shutdown.as_ref().is_none_or(is_stuck);
-        if heartbeat.epoch.is_some() && cluster.ledger.has_no_epoch() && stays {
+        let stays = cluster.shutdown().is_none_or(is_stuck);
+        if heartbeat.epoch.is_some() && cluster.ledger().has_no_epoch() && stays {
             self.ask_to_join(cluster, agreement, resources, fx, now, heartbeat);
         }
     }
@@ -178,25 +178,24 @@ impl EpochState {
         now: Timestamp,
         heartbeat: &Heartbeat,
     ) {
-        if heartbeat.voters.contains(&cluster.local) {
+        if heartbeat.voters.contains(cluster.local()) {
             // Decided with us as a voter: its offer comes over the channel.
             return;
         }
-        if let Some(shutdown) = cluster.shutdown.as_mut().filter(|shutdown| shutdown.finished) {
-            shutdown.leave_at = Some(now);
+        if cluster.allow_exit(now) {
             return;
         }
         if self.waits_to_be_handed(cluster, now) {
             return;
         }
         let epoch = heartbeat.epoch.as_ref().map(ToString::to_string).unwrap_or_default();
-        let (severity, then) = match resources.executor.runs_anything() {
+        let (severity, then) = match resources.executor().runs_anything() {
             true => (Severity::Error, ": everything that runs here is stopped"),
             // A machine that has booted.
             false => (Severity::Info, ", which now rejoins"),
         };
         let text = format!("{} continued without this node (epoch {epoch}){then}.", heartbeat.from);
-        fx.events.record_cause(now, severity, "superseded", cluster.local.clone(), text);
+        fx.events.record_cause(now, severity, "superseded", cluster.local().clone(), text);
         let silent_since = self.epoch_began_at.max(now.before(lease.split_bound(cluster, now)));
         self.abandon_epoch(
             cluster,
@@ -210,10 +209,10 @@ impl EpochState {
 
     /// The peer is in an epoch that ours descends from.
     pub(crate) fn meet_behind(&mut self, cluster: &mut Cluster, now: Timestamp, heartbeat: &Heartbeat) {
-        let record = cluster.ledger.record();
+        let record = cluster.ledger().record();
         let votes = record.is_some_and(|record| record.voters.iter().any(|voter| voter.name == heartbeat.from));
         if votes && self.offered.take_turn(&heartbeat.from, now) {
-            cluster.ledger.offer(&heartbeat.from);
+            cluster.ledger_mut().offer(&heartbeat.from);
         }
         self.hand_over(cluster, now, heartbeat);
     }
@@ -227,7 +226,7 @@ impl EpochState {
         now: Timestamp,
         heartbeat: &Heartbeat,
     ) {
-        let Some(epoch) = cluster.ledger.epoch().cloned() else { return };
+        let Some(epoch) = cluster.ledger().epoch().cloned() else { return };
         if !is_between_two(cluster, heartbeat) {
             return self.meet_rival_of_many(cluster, resources, lease, fx, now, heartbeat);
         }
@@ -239,23 +238,25 @@ impl EpochState {
         if self.met.as_ref().is_none_or(|met| (&met.own, &met.theirs) != (&epoch, &theirs)) {
             self.met = Some(Met { own: epoch.clone(), theirs, won: None, told: false });
         }
-        let weight = cluster.ledger.fork_weight();
-        let running = cluster.ledger.record().map(|record| record.active_on(&cluster.local).cloned().collect());
+        let weight = cluster.ledger().fork_weight();
+        let running = cluster.ledger().record().map(|record| record.active_on(cluster.local()).cloned().collect());
         // Who stops anyway has nothing to offer: if it won, the other side would stop as well.
-        let stays = cluster.shutdown.is_none();
+        let stays = cluster.shutdown().is_none();
         // And who came up and has not gone on yet runs nothing that could be spared.
-        let serves = stays && lease.confirmed;
-        let reach = cluster.connectivity.carriers()
-            + u32::from(cluster.connectivity.pings(now, cluster.config.cluster.timing.lease()).0);
+        let serves = stays && lease.confirmed();
+        let reach = cluster.connectivity().carriers()
+            + u32::from(cluster.connectivity().pings(now, cluster.config().cluster.timing.lease()).0);
         let own = RivalOffer {
             epoch,
-            node: cluster.local.clone(),
-            permit: cluster.ledger.record().and_then(|record| record.permit).filter(|_| serves),
+            node: cluster.local().clone(),
+            permit: cluster.ledger().record().and_then(|record| record.permit).filter(|_| serves),
             reach: if stays { reach } else { 0 },
             weight: if stays { weight } else { 0 },
             running: running.unwrap_or_default(),
             age_ms: now.since(self.epoch_began_at).as_millis() as u64,
-            idle_ms: lease.idle_before.map(|span| (span + now.since(cluster.members.started_at())).as_millis() as u64),
+            idle_ms: lease
+                .idle_before()
+                .map(|span| (span + now.since(cluster.members().started_at())).as_millis() as u64),
         };
         let with = heartbeat.from.clone();
         self.rival = Some(Rival { with, own, theirs: None, echoed: false, said_at: Timestamp::ZERO, won: false });
@@ -288,7 +289,7 @@ impl EpochState {
             self.settle_with(cluster, fx, now, peer, theirs.running, took_turns);
         } else if took_turns {
             let text = format!("{peer} went on while hearthd was stopped here: this node joins it.");
-            fx.events.record_cause(now, Severity::Info, "took-turns", cluster.local.clone(), text);
+            fx.events.record_cause(now, Severity::Info, "took-turns", cluster.local().clone(), text);
             self.stop_by_own_record(cluster, resources, lease, fx, now);
         } else {
             self.tell_split(fx, now, &peer);
@@ -296,9 +297,9 @@ impl EpochState {
             // can know it, and no later than the last moment together.
             let theirs_began = now.before(Duration::from_millis(theirs.age_ms));
             let began = self.epoch_began_at.min(theirs_began);
-            let since = lease.last_together.map_or(began, |together| together.min(began));
+            let since = lease.last_together().map_or(began, |together| together.min(began));
             let text = format!("{peer} continues: this node stops its groups.");
-            fx.events.record_cause(now, Severity::Error, "split-lost", cluster.local.clone(), text);
+            fx.events.record_cause(now, Severity::Error, "split-lost", cluster.local().clone(), text);
             self.abandon_epoch(cluster, resources, lease, fx, now, OtherSide { peer: &peer, since, is_rival: true });
         }
     }
@@ -341,13 +342,13 @@ impl EpochState {
         }
         let text = format!("This node continues and {peer} stops: what runs here is not touched.");
         fx.events.record_cause(now, Severity::Warning, "split-won", &peer, text);
-        let local = &cluster.local;
+        let local = cluster.local();
         let told =
             format!("Split-brain: {peer} and {local} both ran alone. {peer} stops its groups, {local} continues.");
         alert_alone(&mut fx.alerts, cluster, now, AlertKind::Split, &peer, told);
         let reason = "it ran alone, too, during the split".to_owned();
         let identity =
-            cluster.members.peer(&peer).and_then(|it| it.last_heartbeat.as_ref()).map(|claimed| claimed.identity);
+            cluster.members().peer(&peer).and_then(|it| it.last_heartbeat.as_ref()).map(|claimed| claimed.identity);
         let ran = !running.is_empty();
         let entry = Entry::Unclean { node: peer, reason, running, identity };
         if !cluster.propose(entry.clone()) && ran {
@@ -362,12 +363,12 @@ impl EpochState {
             Entry::Unclean { node, running, .. } if record.is_unclean_with(node, running) => true,
             entry => record.clone().apply(record.applied.next(), entry).is_err(),
         };
-        let is_due = now.since(*said_at) >= REPEAT && !cluster.ledger.record().is_none_or(is_known);
+        let is_due = now.since(*said_at) >= REPEAT && !cluster.ledger().record().is_none_or(is_known);
         if is_due && agreement.submit(cluster, vec![entry.clone()]) {
             *said_at = now;
         }
         // A sole voter knows it at once, and a permit may clear it again in this turn.
-        if cluster.ledger.record().is_none_or(is_known) {
+        if cluster.ledger().record().is_none_or(is_known) {
             self.untold = None;
         }
     }
@@ -383,21 +384,21 @@ impl EpochState {
         other: OtherSide<'_>,
     ) {
         let OtherSide { peer, since, is_rival } = other;
-        let held = !resources.executor.running_addresses().is_empty() || resources.executor.holds_anything();
+        let held = !resources.executor().running_addresses().is_empty() || resources.executor().holds_anything();
         // As a rival does that has founded no epoch: a tiebreaker that both reach let it go on. [ha.cf listed more here.]
-        let is_rival = is_rival || lease.served_unheard_until > since;
+        let is_rival = is_rival || lease.served_unheard_until() > since;
         if cluster.has_leases() {
             // Its lease ended before anything of it could be taken.
-        } else if held && (is_rival || lease.term.holds(now) && !lease.is_suspended()) {
+        } else if held && (is_rival || lease.term().holds(now) && !lease.is_suspended()) {
             // Of two that went on alone also one without a right any more: what it started may still run.
             self.split = Some(Split { since, lost_at: now, peer: peer.clone(), told: false });
-        } else if is_rival && lease.held_until > since {
+        } else if is_rival && lease.held_until() > since {
             // It stopped before it heard of the other, for it lost its right; until then both served.
-            let overlap = lease.held_until.min(now).since(since);
+            let overlap = lease.held_until().min(now).since(since);
             self.tell_overlap(cluster, fx, now, peer, overlap);
-        } else if lease.last_together.is_none() && lease.served_until > since {
+        } else if lease.last_together().is_none() && lease.served_until() > since {
             // By the lease of the daemon before, while the other side may have gone on already.
-            let overlap = lease.served_until.min(now).since(since);
+            let overlap = lease.served_until().min(now).since(since);
             self.tell_overlap(cluster, fx, now, peer, overlap);
         }
         self.stop_by_own_record(cluster, resources, lease, fx, now);
@@ -412,32 +413,32 @@ impl EpochState {
         fx: &mut Effects,
         now: Timestamp,
     ) {
-        lease.watchdog.lose(resources.executor.held());
+        lease.watchdog_mut().lose(resources.executor().held());
         fx.volatile_dirty = true;
         let lost_requests = requests_of_this_epoch(cluster);
         if !lost_requests.is_empty() {
             let text = format!("Commands given on this side of the split are lost: {}.", lost_requests.join("; "));
-            fx.events.note(now, Severity::Error, "requests-lost", cluster.local.clone(), text);
+            fx.events.note(now, Severity::Error, "requests-lost", cluster.local().clone(), text);
         }
         // A record that was only just founded names nothing yet: then the own files say what may run here.
-        let mut shadow = cluster.ledger.record().filter(|record| !record.node_order.is_empty()).cloned();
+        let mut shadow = cluster.ledger().record().filter(|record| !record.node_order.is_empty()).cloned();
         if let Some(record) = shadow.as_mut() {
             record.assignments.clear();
         }
-        cluster.ledger.give_up_epoch();
-        resources.shadow = shadow.or_else(|| cluster.empty_shadow());
-        (lease.confirmed, lease.news_at) = (false, now);
-        cluster.pending_record = None;
+        cluster.ledger_mut().give_up_epoch();
+        resources.set_shadow(shadow.or_else(|| cluster.empty_shadow()));
+        lease.revoke_confirmation(now);
+        cluster.forget_proposals();
         self.rival = None;
         self.ahead_since = None;
         self.asked_to_join = Repeats::default();
-        resources.shadow_probed = false;
+        resources.set_shadow_probed(false);
         fx.record_changed = true;
     }
 
     pub(super) fn end_split(&mut self, cluster: &Cluster, resources: &Resources, fx: &mut Effects, now: Timestamp) {
         let Some(split) = self.split.clone() else { return };
-        if resources.executor.holds_anything() {
+        if resources.executor().holds_anything() {
             return;
         }
         self.split = None;

@@ -82,7 +82,7 @@ impl EpochState {
     ) {
         let Permit { peer, kind, reason, .. } = permit;
         let (stored_kind, forced) = (cluster.permit_to_say(*kind), forced_entry(cluster, permit));
-        let weight = cluster.record().map_or(0, |record| record.active_on(&cluster.local).count() as u32);
+        let weight = cluster.record().map_or(0, |record| record.active_on(cluster.local()).count() as u32);
         let text = format!("Continues without {peer} ({kind}): {reason}.");
         fx.events.record_cause(now, Severity::Warning, "permit", *peer, text);
         let unclean = |reason, running, identity| Entry::Unclean { node: (*peer).clone(), reason, running, identity };
@@ -98,7 +98,7 @@ impl EpochState {
         let still_runs = self.still_runs.take().filter(|(_, it)| *kind == PermitKind::Resigned && !it.is_empty());
         if let Some((_, running)) = still_runs {
             let reason = "it has no cluster state, and has not stopped everything".to_owned();
-            let heartbeat = cluster.members.peer(peer).and_then(|it| it.last_heartbeat.as_ref());
+            let heartbeat = cluster.members().peer(peer).and_then(|it| it.last_heartbeat.as_ref());
             entries.push(unclean(reason, running, heartbeat.map(|heartbeat| heartbeat.identity)));
         }
         let confirmation = fencing.fencing_confirmation(cluster, peer);
@@ -108,10 +108,10 @@ impl EpochState {
             let upto = fencing.known_at_order(peer);
             entries.push(Entry::Fenced { node: (*peer).clone(), admission, how, upto, request: None });
         }
-        cluster.ledger.set_fork_weight(weight);
-        cluster.ledger.set_heard_peer(false);
-        cluster.ledger.force(stored_kind, entries);
-        lease.confirmed = true;
+        cluster.ledger_mut().set_fork_weight(weight);
+        cluster.ledger_mut().set_heard_peer(false);
+        cluster.ledger_mut().force(stored_kind, entries);
+        lease.set_confirmed();
         self.resigned = None;
     }
 
@@ -131,9 +131,9 @@ fn resume_alone(cluster: &Cluster, lease: &mut Lease, fx: &mut Effects, now: Tim
         Some(reason) => format!("Continues without its peer, as before: {reason}."),
         None => "No other node was heard: this node continues without its peer, as before.".to_owned(),
     };
-    lease.confirmed = true;
+    lease.set_confirmed();
     fx.record_changed = true;
-    fx.events.record_cause(now, Severity::Info, "resumed-alone", cluster.local.clone(), text);
+    fx.events.record_cause(now, Severity::Info, "resumed-alone", cluster.local().clone(), text);
 }
 
 /// Proposes the permit within the current epoch if it clears anything. Returns true if it does.

@@ -16,7 +16,7 @@ use hearth_wire::{Heartbeat, NodeStatus};
 
 /// Whether a node is among those of the list that found an epoch and vote in it first.
 pub(crate) fn may_found(cluster: &Cluster, name: &NodeName) -> bool {
-    cluster.config.cluster.nodes.iter().take(VOTERS_MAX).any(|known| known == name)
+    cluster.config().cluster.nodes.iter().take(VOTERS_MAX).any(|known| known == name)
 }
 
 /// Whether who asked to be let in was admitted in this run.
@@ -24,7 +24,7 @@ fn is_let_in(cluster: &Cluster, record: &Record, node: &NodeName, join: &Join) -
     let known = record.nodes.get(node);
     known.is_some_and(|known| known.incarnation == join.incarnation && known.identity == Some(join.identity))
         && record.is_admitted(node)
-        && cluster.members.is_alive(node)
+        && cluster.members().is_alive(node)
 }
 
 /// Whether the voters that stay and are here carry an owner without the new one, which vouches for nobody before it
@@ -33,7 +33,7 @@ fn would_carry(cluster: &Cluster, record: &Record, new: &NodeName, gone: Option<
     let stays = |voter: &&Voter| voter.name != *new && Some(&voter.name) != gone;
     let stay: Vec<&Voter> = record.voters.iter().filter(stays).collect();
     let here =
-        stay.iter().filter(|voter| voter.name == cluster.local || cluster.voter_heartbeat(voter).is_some()).count();
+        stay.iter().filter(|voter| voter.name == *cluster.local() || cluster.voter_heartbeat(voter).is_some()).count();
     !record.has_leases() || here * 2 > stay.len() + 1
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn learners_here<'a>(
     record: &'a Record,
 ) -> impl Iterator<Item = (&'a NodeName, &'a Heartbeat)> {
     let heard = |peer: &&PeerView| peer.is_alive() && !peer.is_cloned();
-    let peers = cluster.members.peers().filter(move |(_, peer)| heard(peer));
+    let peers = cluster.members().peers().filter(move |(_, peer)| heard(peer));
     let claims = peers.filter_map(|(name, peer)| Some((name, peer.last_heartbeat.as_deref()?)));
     claims.filter(|(name, claimed)| cluster.is_many() && is_learner_of(record, name, claimed.identity))
 }
@@ -64,7 +64,7 @@ fn spares(cluster: &Cluster, record: &Record) -> Vec<NodeName> {
             && claimed.status == NodeStatus::Active
             && record.is_admitted(name)
             && record.nodes.get(name).is_some_and(|node| node.incarnation == claimed.incarnation)
-            && !cluster.leaving.contains(name)
+            && !cluster.leaving().contains(name)
             && !cluster.is_refused(name)
             && cluster.rolled_back_from(name).is_none()
             && cluster.is_alive_for_majority(name)
@@ -77,19 +77,19 @@ fn spares(cluster: &Cluster, record: &Record) -> Vec<NodeName> {
 
 /// Whether somebody could take the vote of one that is gone: then the voters do not shrink (R-LEDGER-4).
 pub(crate) fn has_spare(cluster: &Cluster) -> bool {
-    cluster.ledger.record().is_some_and(|record| !spares(cluster, record).is_empty())
+    cluster.ledger().record().is_some_and(|record| !spares(cluster, record).is_empty())
 }
 
 /// What was decided from that index on is told to who takes part without a vote: the DC's part, so that nobody waits
 /// for a heartbeat. Whoever does not hear the DC asks another voter.
 pub(crate) fn tell_learners(cluster: &mut Cluster, from: Index) {
-    let Some(record) = cluster.ledger.record().filter(|_| cluster.is_many() && cluster.ledger.is_dc()) else {
+    let Some(record) = cluster.ledger().record().filter(|_| cluster.is_many() && cluster.ledger().is_dc()) else {
         return;
     };
     let ours = |claimed: &Heartbeat| claimed.epoch.as_ref() == Some(&record.epoch);
     let here = learners_here(cluster, record).filter(|(_, claimed)| ours(claimed));
     let names: Vec<NodeName> = here.map(|(name, _)| name.clone()).collect();
-    names.iter().for_each(|name| cluster.ledger.tell_decided(name, from));
+    names.iter().for_each(|name| cluster.ledger_mut().tell_decided(name, from));
 }
 
 /// Whose votes others may get, or nobody (R-LEDGER-4): voters that are lost or have left, and do not speak as ones.
@@ -101,7 +101,7 @@ pub(crate) fn gone_voters(lease: &Lease, cluster: &Cluster, now: Timestamp, reco
             Some(MemberState::Out) | None => lease.is_dead_for_majority(cluster, now, &voter.name),
             Some(MemberState::Admitted) => false,
         };
-        gone && voter.name != cluster.local && cluster.voter_heartbeat(voter).is_none()
+        gone && voter.name != *cluster.local() && cluster.voter_heartbeat(voter).is_none()
     };
     record.voters.iter().filter(|_| cluster.is_many()).filter(is_gone).map(|voter| voter.name.clone()).collect()
 }
@@ -109,7 +109,7 @@ pub(crate) fn gone_voters(lease: &Lease, cluster: &Cluster, now: Timestamp, reco
 impl EpochState {
     /// The DC: lets nodes that were admitted vote, one at a time; where there is no vote to give they take part without.
     pub(crate) fn invite(&mut self, cluster: &mut Cluster, lease: &Lease, now: Timestamp) {
-        if now.since(self.invited_at) < REPEAT || !(cluster.ledger.is_sole() || cluster.is_many()) {
+        if now.since(self.invited_at) < REPEAT || !(cluster.ledger().is_sole() || cluster.is_many()) {
             return;
         }
         // A second voter would end the wait for a returning node to say what still runs there (R-MEM-8).
@@ -118,25 +118,25 @@ impl EpochState {
         }
         // One change of voters at a time, and a proof under way goes first (R-LEDGER-2, R-LEASE-12).
         let changing =
-            || cluster.ledger.has_undecided() || !cluster.ledger.accepted_end().is_empty() || is_proving(cluster);
+            || cluster.ledger().has_undecided() || !cluster.ledger().accepted_end().is_empty() || is_proving(cluster);
         if let Some((node, gone)) = self.next_voter(cluster, lease, now).filter(|_| !changing()) {
             self.invited_at = now;
-            return cluster.ledger.invite(&node, gone.as_ref());
+            return cluster.ledger_mut().invite(&node, gone.as_ref());
         }
-        let Some(record) = cluster.ledger.record().filter(|record| cluster.is_many() && record.has_leases()) else {
+        let Some(record) = cluster.ledger().record().filter(|record| cluster.is_many() && record.has_leases()) else {
             return;
         };
         let without = self.joins.iter().filter(|(node, join)| is_let_in(cluster, record, node, join));
         let names: Vec<NodeName> = without.map(|(node, _)| node.clone()).collect();
         for node in names {
             self.invited_at = now;
-            cluster.ledger.offer_membership(&node);
+            cluster.ledger_mut().offer_membership(&node);
         }
     }
 
     /// Who is to vote next, and whose vote it gets; none: nobody, or not now.
     fn next_voter(&self, cluster: &Cluster, lease: &Lease, now: Timestamp) -> Option<(NodeName, Option<NodeName>)> {
-        let record = cluster.ledger.record()?;
+        let record = cluster.ledger().record()?;
         let joins = self.joins.iter().filter(|(node, join)| is_let_in(cluster, record, node, join));
         let joins = joins.map(|(node, _)| node.clone());
         let gone = gone_voters(lease, cluster, now, record).into_iter().next();

@@ -62,7 +62,7 @@ impl Waiting {
             WaitReason::NotLostYet => format!("{peer} is not heard, and is still waited for"),
             WaitReason::OtherRules(rules) => return Some(Waiting::for_other_rules(cluster, peer, rules)),
             WaitReason::TooFewPings => {
-                let (reached, total) = cluster.connectivity.pings(now, cluster.config.cluster.timing.lease());
+                let (reached, total) = cluster.connectivity().pings(now, cluster.config().cluster.timing.lease());
                 format!("{peer} is lost, and only {reached} of {total} ping targets answer this node")
             }
             WaitReason::PingsUnstable => format!("{peer} is lost, and the ping targets have only just begun to answer"),
@@ -163,7 +163,7 @@ pub(super) fn permit_reason(
         }
         (Evidence::Expired, _) => format!("{peer} is lost, and this node holds the disk lock"),
         (Evidence::Assumed, PermitKind::Tiebreaker) => {
-            let (reached, total) = cluster.connectivity.pings(now, cluster.config.cluster.timing.lease());
+            let (reached, total) = cluster.connectivity().pings(now, cluster.config().cluster.timing.lease());
             format!("{peer} is lost, {reached} of {total} ping targets answer, and no address of {peer} does")
         }
         (Evidence::Assumed, _) => {

@@ -32,8 +32,8 @@ pub(super) struct Asked {
 impl Fencing {
     /// Asks the first level of devices of each: all of them must call it off, for it may have two supplies.
     pub(super) fn ask_for_absent(&mut self, cluster: &Cluster, lease: &Lease, now: Timestamp, out: &mut Vec<Output>) {
-        let (members, deadtime) = (&cluster.members, cluster.config.cluster.timing.deadtime);
-        if cluster.config.cluster.timing.initdead_is_written && now < members.boot_ends() {
+        let (members, deadtime) = (cluster.members(), cluster.config().cluster.timing.deadtime);
+        if cluster.config().cluster.timing.initdead_is_written && now < members.boot_ends() {
             // After a power failure, a node that is still off may be about to switch on.
             return;
         }
@@ -59,7 +59,7 @@ impl Fencing {
             let mut open = Vec::new();
             for (position, device) in devices {
                 let (id, task) = (self.next_id(), FenceTask::Status);
-                let timeout = cluster.config.cluster.fencing.time_for(device, task);
+                let timeout = cluster.config().cluster.fencing.time_for(device, task);
                 let device = Box::new(device.clone());
                 out.push(Output::Fence { id, device, node: node.clone(), task, timeout, heard_at: None });
                 open.push((id, position));
@@ -71,8 +71,8 @@ impl Fencing {
 
     /// Whether this node has booted alone, and goes on as soon as the other one is called off.
     pub(super) fn asks_to_start_alone(&self, cluster: &Cluster, lease: &Lease) -> bool {
-        let is_alone = || cluster.members.peers().all(|(_, peer)| peer.liveness == Liveness::NeverSeen);
-        cluster.starts_alone() && !lease.confirmed && self.right == FencingRight::Missing && is_alone()
+        let is_alone = || cluster.members().peers().all(|(_, peer)| peer.liveness == Liveness::NeverSeen);
+        cluster.starts_alone() && !lease.confirmed() && self.right == FencingRight::Missing && is_alone()
     }
 
     /// R-PAIR-6: whether that one may run alone by now, for having been told that this machine was off. Who has the right
@@ -87,13 +87,13 @@ impl Fencing {
     pub(super) fn is_left_alone_by(&self, cluster: &Cluster, node: &NodeName) -> bool {
         let is_off = |peer: &PeerView| peer.is_called_off && peer.liveness == Liveness::NeverSeen;
         let is_answered = self.absent.get(node).is_some_and(|asked| asked.open.is_empty());
-        cluster.starts_alone() && is_answered && cluster.members.peer(node).is_some_and(is_off)
+        cluster.starts_alone() && is_answered && cluster.members().peer(node).is_some_and(is_off)
     }
 
     /// The devices are other ones: what the old ones have said is forgotten.
     pub(super) fn forget_absent(&mut self, cluster: &mut Cluster) {
         for node in std::mem::take(&mut self.absent).keys() {
-            cluster.members.called_off(node, false);
+            cluster.members_mut().called_off(node, false);
         }
     }
 
@@ -118,12 +118,12 @@ impl Fencing {
         // From the answer on: a slow device would else be asked all the time, and never be free for the fence.
         (asked.again_at, asked.answered_at) = (asked.again_at.filter(|_| is_off).map(|_| now + AGAIN), now);
         let is_off = asked.again_at.is_some();
-        let said = |cluster: &Cluster| cluster.members.peer(node).is_some_and(|peer| peer.is_called_off);
+        let said = |cluster: &Cluster| cluster.members().peer(node).is_some_and(|peer| peer.is_called_off);
         let before = said(cluster);
         if asked.open.is_empty() || !is_off {
-            cluster.members.called_off(node, is_off);
+            cluster.members_mut().called_off(node, is_off);
         }
-        if said(cluster) && !before && (now < cluster.members.boot_ends() || cluster.starts_alone()) {
+        if said(cluster) && !before && (now < cluster.members().boot_ends() || cluster.starts_alone()) {
             let text = format!("{node} has not been heard, and its fence device says that it is off.");
             fx.events.note(now, Severity::Info, "node-is-off", node, text);
         }

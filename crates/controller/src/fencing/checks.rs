@@ -70,8 +70,9 @@ impl Fencing {
     pub(super) fn order_checks(&mut self, cluster: &Cluster, now: Timestamp, out: &mut Vec<Output>) {
         for position in 0..cluster.devices().len() {
             let Some(device) = cluster.devices().get(position).cloned() else { return };
-            let usable = device.is_usable_by(&cluster.local);
-            let Some(target) = device.targets.keys().find(|target| **target != cluster.local && usable).cloned() else {
+            let usable = device.is_usable_by(cluster.local());
+            let Some(target) = device.targets.keys().find(|target| **target != *cluster.local() && usable).cloned()
+            else {
                 continue;
             };
             let check = self.checks.entry(position).or_insert_with(|| Check { due_at: now, ..Check::default() });
@@ -82,7 +83,7 @@ impl Fencing {
             if let Some(check) = self.checks.get_mut(&position) {
                 check.running = Some(id);
             }
-            let timeout = cluster.config.cluster.fencing.time_for(&device, FenceTask::Check);
+            let timeout = cluster.config().cluster.fencing.time_for(&device, FenceTask::Check);
             let heard_at = cluster.heard_at(&target);
             out.push(Output::Fence {
                 id,
@@ -193,5 +194,5 @@ fn alert_device(
         DeviceState::Works => format!("The fence device {device} works again."),
     };
     let what = AlertKind::FenceDevice { device: device.to_owned(), state };
-    alert_alone(alerts, cluster, now, what, &cluster.local.clone(), text);
+    alert_alone(alerts, cluster, now, what, &cluster.local().clone(), text);
 }

@@ -16,14 +16,14 @@ use std::collections::BTreeSet;
 /// Another machine of ha.cf; else why not.
 fn other(cluster: &Cluster, name: &str) -> Result<NodeName, Reply> {
     let node = NodeName::new(name);
-    if node == cluster.local {
+    if node == *cluster.local() {
         let help = "run it on another node";
         return Err(refused(format!("{node} is this node itself"), Some(help), false));
     }
     // One that ha.cf names no more can still be in the way by what is agreed.
     let agreed = cluster.record().is_some_and(|record| record.nodes.contains_key(&node));
-    if !agreed && !cluster.config.cluster.nodes.contains(&node) {
-        let known: Vec<&str> = cluster.config.cluster.nodes.iter().map(NodeName::as_str).collect();
+    if !agreed && !cluster.config().cluster.nodes.contains(&node) {
+        let known: Vec<&str> = cluster.config().cluster.nodes.iter().map(NodeName::as_str).collect();
         return Err(refused(format!("there is no node {node}; there are: {}", known.join(", ")), None, false));
     }
     Ok(node)
@@ -69,7 +69,7 @@ impl Fencing {
     /// Whether it may be fenced though it is heard: it takes part, and nothing is lost with it.
     pub(crate) fn is_idle_drill(&self, cluster: &Cluster, node: &NodeName) -> bool {
         let idle = |record: &Record| record.is_admitted(node) && record.active_on(node).next().is_none();
-        self.drills.contains(node) && self.fences.contains_key(node) && cluster.ledger.record().is_some_and(idle)
+        self.drills.contains(node) && self.fences.contains_key(node) && cluster.ledger().record().is_some_and(idle)
     }
 
     /// `hearth drill --fence NODE` (R-PAIR-5).
@@ -83,7 +83,7 @@ impl Fencing {
         by: &str,
     ) -> Result<(), Reply> {
         let node = other(cluster, name)?;
-        if !cluster.members.is_alive(&node) || !record.is_admitted(&node) {
+        if !cluster.members().is_alive(&node) || !record.is_admitted(&node) {
             let help = "`hearth status` says why";
             return Err(refused(
                 format!("{node} does not take part, and this needs a whole cluster"),
@@ -132,7 +132,7 @@ impl Fencing {
         node: NodeName,
         by: &str,
     ) -> Reply {
-        if !cluster.ledger.is_dc() {
+        if !cluster.ledger().is_dc() {
             let help = "say it on the node that `hearth status` shows as current DC";
             return refused(format!("only the DC can go by the word that {node} is off now"), Some(help), false);
         }
@@ -146,7 +146,7 @@ impl Fencing {
         let (mut good, mut bad) = (Vec::new(), Vec::new());
         let devices: BTreeSet<usize> = cluster.fence_levels(&rehearsal.node).into_iter().flatten().collect();
         for position in devices {
-            let Some(device) = cluster.config.cluster.fencing.devices.get(position) else { continue };
+            let Some(device) = cluster.config().cluster.fencing.devices.get(position) else { continue };
             match self.last_check(position) {
                 Some(Ok(said)) => good.push(format!("{}: {said}", device.name)),
                 Some(Err(why)) => bad.push(format!("{}: {why}", device.name)),
@@ -171,7 +171,7 @@ pub(crate) fn other_that_is_silent(
     name: &str,
 ) -> Result<NodeName, Reply> {
     let node = other(cluster, name)?;
-    let (members, lost_at) = (&cluster.members, cluster.members.lost_at(&node));
+    let (members, lost_at) = (cluster.members(), cluster.members().lost_at(&node));
     let is_unheard = members.peer(&node).is_some_and(|peer| peer.liveness == Liveness::NeverSeen);
     if is_unheard && now < members.silent_until(&node) {
         let reason = format!("{node} has not been heard since this node started, and may still be booting");
@@ -225,7 +225,7 @@ impl Fencing {
         for told in std::mem::take(&mut self.told) {
             let (node, token, since) = &told;
             let held = cluster.record().is_some_and(|record| record.active_on(node).next().is_some());
-            if cluster.ledger.is_sole() && lease.confirmed && !held {
+            if cluster.ledger().is_sole() && lease.confirmed() && !held {
                 let text = format!("{node} is confirmed off; this node continues without it.");
                 let answer = Reply::Done { text, took_ms: took(*since), notes: Vec::new() };
                 fx.reply(*token, answer, false);
@@ -260,7 +260,7 @@ impl Fencing {
             return Some(Err(self.confirm_unseen(cluster, fx, now, node.clone(), by)));
         }
         let held = cluster.record().is_some_and(|record| record.active_on(node).next().is_some());
-        let decides = cluster.is_many() || (cluster.ledger.is_sole() && lease.confirmed);
+        let decides = cluster.is_many() || (cluster.ledger().is_sole() && lease.confirmed());
         if !held && decides {
             let text = format!("Nothing waits for {node}: nothing was running there.");
             return Some(Err(Reply::Done { text, took_ms: 0, notes: Vec::new() }));

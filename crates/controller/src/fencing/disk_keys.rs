@@ -57,7 +57,7 @@ impl Fencing {
         result: &Result<String, String>,
     ) -> bool {
         let Some(position) = self.registering.running.remove(&id) else { return false };
-        let (name, local) = (device_name(cluster, position), cluster.local.clone());
+        let (name, local) = (device_name(cluster, position), cluster.local().clone());
         match result {
             Ok(_) => {
                 if self.registering.refused.remove(&position).is_some() {
@@ -90,10 +90,10 @@ impl Fencing {
         fx: &mut Effects,
         now: Timestamp,
     ) {
-        if !cluster.config.cluster.fencing.is_configured() || !self.registering.running.is_empty() {
+        if !cluster.config().cluster.fencing.is_configured() || !self.registering.running.is_empty() {
             return;
         }
-        let known = cluster.record().and_then(|record| record.nodes.get(&cluster.local));
+        let known = cluster.record().and_then(|record| record.nodes.get(cluster.local()));
         let stay = known.filter(|known| known.member == MemberState::Admitted).map(|known| known.admission);
         let keys = &self.registering;
         let is_new = !keys.ordered || (stay.is_some() && stay != keys.stay);
@@ -105,7 +105,8 @@ impl Fencing {
         for position in 0..cluster.devices().len() {
             let Some(device) = cluster.devices().get(position).cloned() else { return };
             let refused = self.registering.refused.contains_key(&position);
-            if device.kind != FenceKind::Agent || !device.targets.contains_key(&cluster.local) || !(is_new || refused) {
+            if device.kind != FenceKind::Agent || !device.targets.contains_key(cluster.local()) || !(is_new || refused)
+            {
                 continue;
             }
             let keys = &mut self.registering;
@@ -113,8 +114,8 @@ impl Fencing {
             let id = FenceId(u64::MAX - keys.number);
             keys.number += 1;
             keys.running.insert(id, position);
-            let (node, task) = (cluster.local.clone(), FenceTask::On);
-            let timeout = cluster.config.cluster.fencing.time_for(&device, task);
+            let (node, task) = (cluster.local().clone(), FenceTask::On);
+            let timeout = cluster.config().cluster.fencing.time_for(&device, task);
             fx.out.push(Output::Fence { id, device: Box::new(device), node, task, timeout, heard_at: None });
         }
     }

@@ -14,9 +14,9 @@ use hearth_types::{Admission, GroupSpec, NodeName, OnFail, OpAction, PermitKind,
 /// of its stop failed in the run that the record admitted, and nobody has cleared that since.
 pub(crate) fn unstopped<'a>(cluster: &Cluster, record: &'a Record, node: &NodeName) -> Option<&'a ResourceId> {
     let known = record.nodes.get(node)?;
-    let run = match *node == cluster.local {
-        true => Some(cluster.incarnation),
-        false => cluster.members.peer(node).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation),
+    let run = match *node == *cluster.local() {
+        true => Some(cluster.incarnation()),
+        false => cluster.members().peer(node).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation),
     };
     // Whoever is silent is lost anyway, and a daemon that was started anew says itself what runs there.
     if run != Some(known.incarnation) || !matches!(known.member, MemberState::Admitted | MemberState::Lost) {
@@ -54,13 +54,13 @@ pub(crate) fn to_be_fenced<'a>(cluster: &Cluster, record: &'a Record, node: &Nod
     let known = record.nodes.get(node)?;
     let lost = known.member == MemberState::Lost;
     let able = |other: &&NodeName| {
-        let here = **other == cluster.local || cluster.members.is_alive(other);
+        let here = **other == *cluster.local() || cluster.members().is_alive(other);
         let whole = record.check_node(other).is_ok() && !record.model.is_witness(other);
-        let takes_work = !cluster.leaving.contains(*other) && !record.overrides.standby.contains_key(*other);
+        let takes_work = !cluster.leaving().contains(*other) && !record.overrides.standby.contains_key(*other);
         *other != node && here && whole && takes_work && unstopped(cluster, record, other).is_none()
     };
-    let worth_it = lost || (!cluster.leaving.contains(node) && record.nodes.keys().any(|other| able(&other)));
-    (cluster.config.cluster.fencing.devices.iter().any(covered) && worth_it && known_to_all).then_some(resource)
+    let worth_it = lost || (!cluster.leaving().contains(node) && record.nodes.keys().any(|other| able(&other)));
+    (cluster.config().cluster.fencing.devices.iter().any(covered) && worth_it && known_to_all).then_some(resource)
 }
 
 /// One sentence on a machine that is turned off for what did not stop, and what goes with it.
@@ -93,7 +93,7 @@ impl Fencing {
     ) -> Option<String> {
         let mut held = record.nodes.keys().filter_map(|node| Some((node, to_be_fenced(cluster, record, node)?)));
         let (node, id) = held.find(|(_, id)| group.resources.iter().any(|member| member.id == **id))?;
-        let stands = self.fence_text(cluster, cluster.last_wake_at, node);
+        let stands = self.fence_text(cluster, cluster.last_wake_at(), node);
         let stands = if stands.is_empty() { stands } else { format!(" ({stands})") };
         let why = fence_for_stop(cluster, record, node)?;
         Some(format!("{why}{stands}, unless you end {id} there by hand, then `hearth clear {id}`"))
@@ -107,18 +107,18 @@ impl Fencing {
         node: &NodeName,
         admission: Option<Admission>,
     ) -> bool {
-        self.want(cluster, now, node, cluster.config.cluster.timing.deadtime, admission)
+        self.want(cluster, now, node, cluster.config().cluster.timing.deadtime, admission)
     }
 
     /// Whether the other machine relies on no claim, whatever it holds: it is off by somebody's word, or has left in order
     /// or lost its state, and this node goes on alone.
     pub(crate) fn is_void(&self, cluster: &Cluster, other: &NodeName) -> bool {
-        let Some(record) = cluster.ledger.record().filter(|_| cluster.ledger.is_sole()) else {
+        let Some(record) = cluster.ledger().record().filter(|_| cluster.ledger().is_sole()) else {
             return self.fencing_confirmation(cluster, other).is_some();
         };
         let left = record.nodes.get(other).is_some_and(|node| node.member == MemberState::Left);
         let by_word = matches!(record.permit, Some(PermitKind::Fenced | PermitKind::Resigned));
-        (left || by_word || self.fencing_confirmation(cluster, other).is_some()) && !cluster.members.is_alive(other)
+        (left || by_word || self.fencing_confirmation(cluster, other).is_some()) && !cluster.members().is_alive(other)
     }
 }
 
@@ -135,7 +135,7 @@ pub(crate) fn lose_unstopped(
     let condemned = |name: &&NodeName| {
         let admitted =
             record.is_admitted(name) && cluster.record_with_pending().is_some_and(|coming| coming.is_admitted(name));
-        admitted && **name != cluster.local && !cluster.fence_levels(name).is_empty()
+        admitted && **name != *cluster.local() && !cluster.fence_levels(name).is_empty()
     };
     let found = record.nodes.keys().filter(condemned).find_map(|name| {
         let resource = to_be_fenced(cluster, record, name)?;
@@ -153,21 +153,21 @@ pub(crate) fn lose_unstopped(
 /// Whether the DC is such a machine: another one, which can turn it off, has to lead for that.
 pub(crate) fn is_led_by_unstopped(cluster: &Cluster, requests: &Requests, lease: &Lease) -> bool {
     let Some((record, dc)) =
-        record_for_fences(cluster, requests, lease).filter(|_| cluster.is_many()).zip(cluster.ledger.dc())
+        record_for_fences(cluster, requests, lease).filter(|_| cluster.is_many()).zip(cluster.ledger().dc())
     else {
         return false;
     };
-    let able = dc != cluster.local && record.is_admitted(&cluster.local) && !cluster.fence_levels(&dc).is_empty();
-    able && unstopped(cluster, record, &cluster.local).is_none() && to_be_fenced(cluster, record, &dc).is_some()
+    let able = dc != *cluster.local() && record.is_admitted(cluster.local()) && !cluster.fence_levels(&dc).is_empty();
+    able && unstopped(cluster, record, cluster.local()).is_none() && to_be_fenced(cluster, record, &dc).is_some()
 }
 
 /// The record by which machines are turned off, where that may be done from here.
 fn record_for_fences<'a>(cluster: &'a Cluster, requests: &Requests, lease: &Lease) -> Option<&'a Record> {
-    let may = cluster.config.cluster.fencing.is_configured()
+    let may = cluster.config().cluster.fencing.is_configured()
         && !lease.is_isolated()
-        && cluster.shutdown.is_none()
+        && cluster.shutdown().is_none()
         && !requests.fences_rest(cluster);
-    cluster.ledger.record().filter(|_| may)
+    cluster.ledger().record().filter(|_| may)
 }
 
 impl Fencing {
@@ -182,7 +182,7 @@ impl Fencing {
         peer: &NodeName,
     ) {
         let Some(record) =
-            record_for_fences(cluster, requests, lease).filter(|_| lease.confirmed && !cluster.ledger.is_sole())
+            record_for_fences(cluster, requests, lease).filter(|_| lease.confirmed() && !cluster.ledger().is_sole())
         else {
             return;
         };

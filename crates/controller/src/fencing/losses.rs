@@ -14,10 +14,10 @@ impl Fencing {
     /// Of three and more: the DC fences what is lost and may still run something that no span of time clears, and tells
     /// the record once it is off (R-TAKE-1).
     pub(crate) fn fence_losses(&mut self, cluster: &mut Cluster, requests: &Requests, lease: &Lease, now: Timestamp) {
-        if !cluster.config.cluster.fencing.is_configured() || lease.is_isolated() || requests.fences_rest(cluster) {
+        if !cluster.config().cluster.fencing.is_configured() || lease.is_isolated() || requests.fences_rest(cluster) {
             return;
         }
-        let Some(record) = cluster.ledger.record() else { return };
+        let Some(record) = cluster.ledger().record() else { return };
         let coming = cluster.record_with_pending().unwrap_or(record);
         let owes = |(name, node): &(&NodeName, &NodeRecord)| {
             node.member == MemberState::Lost && needs_fence(record, name) && needs_fence(coming, name)
@@ -25,9 +25,9 @@ impl Fencing {
         let lost: Vec<(NodeName, Admission)> =
             record.nodes.iter().filter(owes).map(|(name, node)| (name.clone(), node.admission)).collect();
         for (node, admission) in lost {
-            if cluster.ledger.record().is_some_and(|record| waits_for_fence(cluster, record, &node)) {
+            if cluster.ledger().record().is_some_and(|record| waits_for_fence(cluster, record, &node)) {
                 self.want_unstopped(cluster, now, &node, Some(admission));
-            } else if cluster.members.is_alive(&node) || cluster.is_alive_for_majority(&node) {
+            } else if cluster.members().is_alive(&node) || cluster.is_alive_for_majority(&node) {
                 // Whoever is heard says itself what runs there.
                 continue;
             }
@@ -60,7 +60,7 @@ impl Fencing {
         how: String,
         request: Option<RequestId>,
     ) -> Option<Entry> {
-        let record = cluster.ledger.record()?;
+        let record = cluster.ledger().record()?;
         let known = record.nodes.get(node)?;
         let (node, admission) = (node.clone(), known.admission);
         if cluster.may_say_fenced() {

@@ -57,30 +57,45 @@ pub(crate) struct Rehearsal {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Fencing {
     number: u64,
-    pub fences: BTreeMap<NodeName, Wanted>,
+    fences: BTreeMap<NodeName, Wanted>,
     /// Who must be fenced by what is known at this moment.
     wanted: BTreeSet<NodeName>,
     #[serde(default)]
-    pub right: FencingRight,
+    right: FencingRight,
     /// Machines that a person says are off, in whose words.
-    pub words: BTreeMap<NodeName, String>,
+    words: BTreeMap<NodeName, String>,
     /// Machines that a person ordered to be fenced, and who waits for it.
-    pub ordered: BTreeMap<NodeName, Vec<(u64, Timestamp)>>,
+    ordered: BTreeMap<NodeName, Vec<(u64, Timestamp)>>,
     /// Those of them that are healthy and idle: a person wants to see that their devices work (R-PAIR-5).
     #[serde(default)]
-    pub drills: BTreeSet<NodeName>,
+    drills: BTreeSet<NodeName>,
     checks: BTreeMap<usize, Check>,
-    pub rehearsals: Vec<Rehearsal>,
-    pub past: VecDeque<Past>,
+    rehearsals: Vec<Rehearsal>,
+    past: VecDeque<Past>,
     /// Who waits for what follows from his word that a machine is off.
-    pub told: Vec<(NodeName, u64, Timestamp)>,
+    told: Vec<(NodeName, u64, Timestamp)>,
     /// What ended and was not answered yet.
-    pub ended: Vec<(NodeName, Result<String, String>)>,
+    ended: Vec<(NodeName, Result<String, String>)>,
     #[serde(default)]
     registering: disk_keys::Keys,
     /// Machines whose devices were asked whether they are off.
     #[serde(default)]
     absent: BTreeMap<NodeName, absent::Asked>,
+}
+
+/// Read access for the other parts.
+impl Fencing {
+    pub(crate) fn fences(&self) -> &BTreeMap<NodeName, Wanted> {
+        &self.fences
+    }
+
+    pub(crate) fn ordered(&self) -> &BTreeMap<NodeName, Vec<(u64, Timestamp)>> {
+        &self.ordered
+    }
+
+    pub(crate) fn right(&self) -> &FencingRight {
+        &self.right
+    }
 }
 
 impl Fencing {
@@ -182,7 +197,7 @@ impl Fencing {
 
     /// All of it for status.
     pub(crate) fn fencing_view(&self, cluster: &Cluster, now: Timestamp) -> Option<FencingView> {
-        if !cluster.config.cluster.fencing.is_configured() {
+        if !cluster.config().cluster.fencing.is_configured() {
             return None;
         }
         let age = |at: Timestamp| now.since(at).as_millis() as u64;
@@ -192,7 +207,7 @@ impl Fencing {
             DeviceView {
                 name: device.name.clone(),
                 nodes: device.targets.keys().map(ToString::to_string).collect(),
-                usable: device.is_usable_by(&cluster.local),
+                usable: device.is_usable_by(cluster.local()),
                 works: last.map(|(_, result)| result.is_ok()),
                 said: last.map(|(_, result)| result.clone().unwrap_or_else(|why| why)),
                 checked_ms: last.map(|(at, _)| age(*at)),

@@ -31,7 +31,7 @@ impl Fencing {
 
     /// Those of them that live, in words, though no heartbeat of theirs counts here (R-MEM-6).
     pub(crate) fn lives_unread<'a>(&'a self, cluster: &'a Cluster) -> impl Iterator<Item = (NodeName, String)> + 'a {
-        let sign = |name: &NodeName| Some((name.clone(), cluster.sign_of_life(cluster.last_wake_at, name)?.text));
+        let sign = |name: &NodeName| Some((name.clone(), cluster.sign_of_life(cluster.last_wake_at(), name)?.text));
         self.never_joined(cluster).filter_map(sign)
     }
 
@@ -46,8 +46,8 @@ impl Fencing {
         let unread: BTreeMap<NodeName, String> = self.lives_unread(cluster).collect();
         let mut unseen = self.unseen(cluster);
         unseen.retain(|name| !unread.contains_key(name));
-        let (now, initdead) = (cluster.last_wake_at, cluster.config.cluster.timing.initdead);
-        let listens = now < cluster.members.started_at() + initdead;
+        let (now, initdead) = (cluster.last_wake_at(), cluster.config().cluster.timing.initdead);
+        let listens = now < cluster.members().started_at() + initdead;
         for name in &unseen {
             let text = format!(
                 "Nothing is started yet: {name} has not joined, and may still run services of before. It is fenced when it has been \
@@ -55,11 +55,11 @@ impl Fencing {
             );
             fx.problem(now, Severity::Warning, "unseen", name.as_str(), text);
             // Only what is decided names whom to fence: another list may have been proposed before.
-            let decided = cluster.ledger.record().is_some_and(|record| record.nodes.contains_key(name));
-            let is_off = cluster.members.peer(name).is_some_and(|peer| peer.is_called_off);
+            let decided = cluster.ledger().record().is_some_and(|record| record.nodes.contains_key(name));
+            let is_off = cluster.members().peer(name).is_some_and(|peer| peer.is_called_off);
             if decided
                 && (is_off || !listens)
-                && !cluster.members.is_alive(name)
+                && !cluster.members().is_alive(name)
                 && !cluster.is_alive_for_majority(name)
             {
                 self.want(cluster, now, name, Duration::ZERO, None);

@@ -20,7 +20,7 @@ const LOOP_WINDOW: Duration = Duration::from_secs(600);
 
 /// Whether something may run there that nobody else can have before the machine is off: it is down meanwhile.
 fn is_waited_for(cluster: &Cluster, node: &NodeName) -> bool {
-    cluster.ledger.record().is_some_and(|record| record.active_on(node).next().is_some())
+    cluster.ledger().record().is_some_and(|record| record.active_on(node).next().is_some())
 }
 
 impl Fencing {
@@ -49,14 +49,14 @@ impl Fencing {
         }
         for node in self.ordered.keys().cloned().collect::<Vec<_>>() {
             let running = self.fences.get(&node).is_some_and(|wanted| wanted.fence.is_running());
-            if cluster.members.is_alive(&node) && !running && !self.is_idle_drill(cluster, &node) {
+            if cluster.members().is_alive(&node) && !running && !self.is_idle_drill(cluster, &node) {
                 self.ended.push((node, Err("a heartbeat of it has arrived".to_owned())));
             } else {
                 self.wanted.insert(node);
             }
         }
         let wanted = std::mem::take(&mut self.wanted);
-        self.words.retain(|node, _| !cluster.members.is_alive(node));
+        self.words.retain(|node, _| !cluster.members().is_alive(node));
         let (all, fences) = (std::mem::take(&mut self.fences), &mut BTreeMap::new());
         for (node, it) in all {
             let waits = wanted.contains(&node) && it.fence.confirmed().is_none();
@@ -109,10 +109,10 @@ impl Fencing {
             return;
         }
         let level: Vec<String> = wanted.fence.level().iter().map(|at| device_name(cluster, *at)).collect();
-        let Some(device) = cluster.config.cluster.fencing.devices.get(due.device).cloned() else { return };
+        let Some(device) = cluster.config().cluster.fencing.devices.get(due.device).cloned() else { return };
         let id = self.next_id();
-        let known = cluster.ledger.record().map_or(Index(0), |record| record.applied);
-        let run = cluster.members.peer(node).filter(|view| view.is_alive()).and_then(|view| view.incarnation);
+        let known = cluster.ledger().record().map_or(Index(0), |record| record.applied);
+        let run = cluster.members().peer(node).filter(|view| view.is_alive()).and_then(|view| view.incarnation);
         let heard_at = cluster.heard_at(node);
         // Of several, `reboot` would switch one on again before the next one is off.
         let task = if device.stays_off || !due.alone { FenceTask::Off } else { FenceTask::Reboot };
@@ -132,19 +132,19 @@ impl Fencing {
             lease.write_volatile(cluster, resources, fx, self.right.noted());
         }
         fx.events.record_cause(now, Severity::Warning, "fence-ordered", node, text);
-        let timeout = cluster.config.cluster.fencing.time_for(&device, task);
+        let timeout = cluster.config().cluster.fencing.time_for(&device, task);
         fx.out.push(Output::Fence { id, device: Box::new(device), node: node.clone(), task, timeout, heard_at });
     }
 }
 
 /// Returns this node's turns for fencing the other node of a pair (R-PAIR-2). `None` if the peer has no device for this node.
 pub(super) fn fencing_turns(cluster: &Cluster, lease: &Lease, now: Timestamp, peer: &NodeName) -> Option<Turns> {
-    let (settings, local) = (&cluster.config.cluster, &cluster.local);
-    let (timing, pill) = (&settings.timing, lease.watchdog.pill_proves_after(cluster));
+    let (settings, local) = (&cluster.config().cluster, cluster.local());
+    let (timing, pill) = (&settings.timing, lease.watchdog().pill_proves_after(cluster));
     let peer_needs = Some(settings.fencing.turn(peer, local, pill)).filter(|time| !time.is_zero())?;
     // The peer computes nearly the same time, however late either node notices the loss.
-    let contact = cluster.members.peer(peer).map(|view| view.last_heard_at.min(view.heard_us_at));
-    let (reached, total) = cluster.connectivity.pings(now, timing.lease());
+    let contact = cluster.members().peer(peer).map(|view| view.last_heard_at.min(view.heard_us_at));
+    let (reached, total) = cluster.connectivity().pings(now, timing.lease());
     let weight = |node: &NodeName| cluster.record().map_or(0, |record| record.active_on(node).count());
     let (own, theirs) = (weight(local), weight(peer));
     Some(Turns::new(TurnInputs {
@@ -152,7 +152,7 @@ pub(super) fn fencing_turns(cluster: &Cluster, lease: &Lease, now: Timestamp, pe
         own_turn: settings.fencing.turn(local, peer, pill) + timing.deadtime,
         peer_turn: peer_needs + timing.deadtime,
         is_first: own > theirs || (own == theirs && local < peer),
-        is_connected: cluster.connectivity.all_links_have_carrier() && (total == 0 || reached * 2 > total),
+        is_connected: cluster.connectivity().all_links_have_carrier() && (total == 0 || reached * 2 > total),
         tolerance: timing.lease(),
     }))
 }

@@ -118,7 +118,7 @@ impl Fencing {
     /// a disk switches nothing on.
     fn plan_to_switch_on(&mut self, cluster: &Cluster, node: &NodeName) {
         let starts = |position: &usize| {
-            let device = cluster.config.cluster.fencing.devices.get(*position);
+            let device = cluster.config().cluster.fencing.devices.get(*position);
             device.is_some_and(|device| !device.stays_off && device.kind != FenceKind::Disk)
         };
         if let Some(wanted) = self.fences.get_mut(node) {
@@ -141,7 +141,8 @@ impl Fencing {
             }
             let text = format!("{} switches {node} on again.", device.name);
             fx.events.note(now, Severity::Info, "switch-on-ordered", &node, text);
-            let (timeout, heard_at) = (cluster.config.cluster.fencing.time_for(&device, task), cluster.heard_at(&node));
+            let (timeout, heard_at) =
+                (cluster.config().cluster.fencing.time_for(&device, task), cluster.heard_at(&node));
             fx.out.push(Output::Fence { id, device: Box::new(device), node, task, timeout, heard_at });
         }
     }

@@ -42,8 +42,8 @@ impl FencingRight {
 /// Whether this node takes part in its epoch, and has accepted no end of it without itself: such an end may be decided,
 /// and known to the other one alone.
 fn has_a_part(cluster: &Cluster) -> bool {
-    let end = cluster.ledger.accepted_end();
-    cluster.ledger.takes_part() && (end.is_empty() || end.contains(&cluster.local))
+    let end = cluster.ledger().accepted_end();
+    cluster.ledger().takes_part() && (end.is_empty() || end.contains(cluster.local()))
 }
 
 impl Fencing {
@@ -69,17 +69,17 @@ impl Fencing {
     /// this node could not be the one that was fenced, or was left behind. Who has no part any more has agreed that the
     /// other one goes on without it.
     pub(crate) fn earn_fencing_right(&mut self, cluster: &Cluster, lease: &Lease, fx: &mut Effects) {
-        if !cluster.config.cluster.fencing.is_configured() || cluster.has_leases() {
+        if !cluster.config().cluster.fencing.is_configured() || cluster.has_leases() {
             return;
         }
         if !has_a_part(cluster) {
             return self.give_up_right(fx);
         }
         let Some(peer) = cluster.only_other() else { return };
-        let Some(view) = cluster.members.peer(&peer).filter(|view| view.is_alive()) else { return };
+        let Some(view) = cluster.members().peer(&peer).filter(|view| view.is_alive()) else { return };
         let theirs = view.last_heartbeat.as_ref().and_then(|claimed| claimed.epoch.as_ref());
-        let together = theirs.is_some() && theirs == cluster.ledger.epoch();
-        let leads = cluster.ledger.is_sole() && lease.confirmed;
+        let together = theirs.is_some() && theirs == cluster.ledger().epoch();
+        let leads = cluster.ledger().is_sole() && lease.confirmed();
         if (together || leads) && self.right != FencingRight::Held {
             self.right = FencingRight::Held;
             fx.volatile_dirty = true;

@@ -18,16 +18,16 @@ fn is_word_of_disk(cluster: &Cluster, wanted: &Wanted) -> bool {
 /// Whether a device's word counts: nothing was heard of the machine since the order; or, of one that was heard when that
 /// was given, nothing of that run since the word, for so long that it is late: what is heard was not turned off.
 fn is_said(cluster: &Cluster, peer: &NodeName, wanted: &Wanted) -> bool {
-    let view = cluster.members.peer(peer);
+    let view = cluster.members().peer(peer);
     let heard_at = view.map_or(Timestamp::ZERO, |view| view.last_heard_at);
     let of_disk = is_word_of_disk(cluster, wanted);
     // As long as that order took, if it was longer than it should be.
     let took = wanted.fence.confirmed().map(|word| word.said_at.since(word.ordered_at)).unwrap_or_default();
     let needed = match of_disk {
-        true => cluster.config.cluster.fencing.timeout.max(took),
-        false => cluster.config.cluster.timing.warntime,
+        true => cluster.config().cluster.fencing.timeout.max(took),
+        false => cluster.config().cluster.timing.warntime,
     };
-    let late = cluster.last_wake_at.since(heard_at) >= needed;
+    let late = cluster.last_wake_at().since(heard_at) >= needed;
     // Of a disk's word a new run proves nothing: the machine may be the old one.
     let booted = !of_disk && !is_heard_as(cluster, peer, wanted);
     let observed = wanted.run.is_none() || late || booted;
@@ -36,12 +36,12 @@ fn is_said(cluster: &Cluster, peer: &NodeName, wanted: &Wanted) -> bool {
 
 /// Whether the newest run that was heard of a machine is the one that was to be turned off.
 pub(super) fn is_heard_as(cluster: &Cluster, peer: &NodeName, wanted: &Wanted) -> bool {
-    cluster.members.peer(peer).and_then(|view| view.incarnation) == wanted.run
+    cluster.members().peer(peer).and_then(|view| view.incarnation) == wanted.run
 }
 
 /// Whether there is a device's word, and nothing that was heard of the machine speaks against it.
 pub(super) fn is_not_denied(cluster: &Cluster, peer: &NodeName, wanted: &Wanted) -> bool {
-    let view = cluster.members.peer(peer);
+    let view = cluster.members().peer(peer);
     let heard_at = view.map_or(Timestamp::ZERO, |view| view.last_heard_at);
     // Another run of one of two may have been given things since; of three and more it is given nothing before it is
     // admitted again, and what is lost then is another loss.

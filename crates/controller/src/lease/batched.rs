@@ -52,14 +52,14 @@ impl Lease {
         match step {
             PulseStep::Sent(at) => {
                 self.beat_at = at;
-                cluster.members.next_message(at);
-                cluster.members.next_sequence();
+                cluster.members_mut().next_message(at);
+                cluster.members_mut().next_sequence();
                 // Records when this node last acknowledged the peer.
-                cluster.members.reports(at, |_| true);
+                cluster.members_mut().reports(at, |_| true);
                 None
             }
             PulseStep::Heard(at, link, (sequence, number, heard, age_us)) => {
-                let last = cluster.members.peers().find_map(|(_, peer)| peer.last_heartbeat.as_deref())?;
+                let last = cluster.members().peers().find_map(|(_, peer)| peer.last_heartbeat.as_deref())?;
                 let mut heartbeat = Heartbeat { sequence, number: MessageNumber(number), ..last.clone() };
                 for report in &mut heartbeat.peers {
                     report.heard = MessageNumber(heard);
@@ -73,8 +73,9 @@ impl Lease {
 
     /// Sets the timers to their state at the end of a batch.
     pub(crate) fn replay_timers(&mut self, cluster: &mut Cluster, batch: &Pulsed) {
-        (cluster.last_wake_at, cluster.next_keepalive_at) = (batch.woke_at, batch.next_beat_at);
-        let timing = cluster.config.cluster.timing;
+        cluster.wake(batch.woke_at);
+        cluster.schedule_keepalive(batch.next_beat_at);
+        let timing = cluster.config().cluster.timing;
         if let Some(at) = batch.ticked_at {
             self.served_until = at + timing.lease();
             self.next_tick_at = at + timing.keepalive.max(MIN_TICK_PERIOD).min(timing.lease() / 8);

@@ -77,8 +77,8 @@ impl Lease {
             return;
         }
         // A daemon that replaces an adopting one must adopt too, and must not take what was found for its own.
-        let mut started = if cluster.adoptions.is_joining() { StartedList::default() } else { self.started.clone() };
-        if !resources.probes_done {
+        let mut started = if cluster.adoptions().is_joining() { StartedList::default() } else { self.started.clone() };
+        if !resources.probes_done() {
             started.add_unknown(&self.inherited);
         }
         let note = BootNote {
@@ -91,7 +91,7 @@ impl Lease {
             lost: self.watchdog.lost().clone(),
             self_fence: self.self_reset.left(),
             tiebreaker: cluster.own_tiebreaker().or_else(|| cluster.counted_on()),
-            disk: Some((cluster.ledger.identity(), cluster.rollback.reached())),
+            disk: Some((cluster.ledger().identity(), cluster.rollback().reached())),
         };
         if self.noted.as_ref() != Some(&note) {
             self.noted = Some(note.clone());
@@ -102,9 +102,19 @@ impl Lease {
 
     /// What the run before has left of that: if the other one has gone on since, there were never two owners.
     pub(crate) fn recall_stop(&mut self, cluster: &mut Cluster, written_ago: Option<Duration>) {
-        if cluster.ledger.has_stopped_cleanly() {
+        if cluster.ledger().has_stopped_cleanly() {
             self.idle_before = written_ago.filter(|_| self.inherited.is_empty());
-            cluster.ledger.set_stopped_cleanly(false);
+            cluster.ledger_mut().set_stopped_cleanly(false);
         }
+    }
+
+    /// Records what is running, for the next daemon.
+    pub(crate) fn note_started(&mut self, started: StartedList) {
+        self.started = started;
+    }
+
+    /// Records the failures that need an operator, for the next daemon.
+    pub(crate) fn note_failures(&mut self, failures: BTreeMap<ResourceId, OpenFailure>) {
+        self.failures = failures;
     }
 }

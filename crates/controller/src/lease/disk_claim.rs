@@ -93,10 +93,11 @@ impl DiskClaim {
 
 /// What people are told of a tiebreaker that only the other node names; none: both name the same.
 pub(crate) fn note_counted_on(cluster: &Cluster) -> Option<String> {
-    let named = match cluster.counted_on().filter(|_| cluster.ledger.record().is_some_and(|it| it.voters.len() == 2))? {
-        Named::Ping => "ping",
-        Named::Disk => "disk",
-    };
+    let named =
+        match cluster.counted_on().filter(|_| cluster.ledger().record().is_some_and(|it| it.voters.len() == 2))? {
+            Named::Ping => "ping",
+            Named::Disk => "disk",
+        };
     let other = cluster.only_other()?;
     Some(format!(
         "{other} uses `tiebreaker {named}`, which is missing in ha.cf here: this node runs its groups only while {other} \
@@ -108,16 +109,16 @@ pub(crate) fn note_counted_on(cluster: &Cluster) -> Option<String> {
 /// How long a claim must have been complete before the other machine's addresses may be taken: its gates are shut by the
 /// end of its lease. Where it has not said that it has one for each, the kernel takes them away later.
 pub(crate) fn claim_wait(cluster: &Cluster, other: &NodeName) -> Duration {
-    let wait = by_any_clock(cluster.config.cluster.timing.lease());
-    let claimed = cluster.members.peer(other).and_then(|peer| peer.last_heartbeat.as_ref());
+    let wait = by_any_clock(cluster.config().cluster.timing.lease());
+    let claimed = cluster.members().peer(other).and_then(|peer| peer.last_heartbeat.as_ref());
     let gated = claimed.map(|claimed| &claimed.gated);
-    let Some(record) = cluster.ledger.record() else {
+    let Some(record) = cluster.ledger().record() else {
         return if claimed.is_none() { wait + stranger_is_reset_within(cluster) } else { wait };
     };
     let is_address = |id: &&hearth_types::ResourceId| record.spec(id).is_some_and(|spec| spec.address().is_some());
     let open = |id: &hearth_types::ResourceId| gated.is_none_or(|gated| !names(gated, id));
     let given = |entry: &Entry| matches!(entry, Entry::Assign { node, .. } if node == other);
-    match record.active_on(other).filter(is_address).any(open) || cluster.ledger.undecided_parts().any(given) {
+    match record.active_on(other).filter(is_address).any(open) || cluster.ledger().undecided_parts().any(given) {
         true => wait + cluster.lifetime() + crate::lease::EXPIRES_WITHIN,
         false => wait,
     }
@@ -126,10 +127,10 @@ pub(crate) fn claim_wait(cluster: &Cluster, other: &NodeName) -> Duration {
 /// How long a daemon that has not heard the other machine waits for that one's watchdog. Its own disk may be an older copy,
 /// by which it would start what still runs there. The gate ends only addresses.
 pub(crate) fn unheard_is_reset_within(cluster: &Cluster, other: &NodeName) -> Duration {
-    let is_unheard = cluster.members.peer(other).is_some_and(|peer| peer.last_heartbeat.is_none());
+    let is_unheard = cluster.members().peer(other).is_some_and(|peer| peer.last_heartbeat.is_none());
     let has_more = |record: &Record| record.model.resources().any(|(_, spec)| spec.address().is_none());
-    match watchdog_of(cluster, other).filter(|_| is_unheard && cluster.ledger.record().is_some_and(has_more)) {
-        Some(timeout) => by_any_clock(cluster.config.cluster.timing.lease() + timeout) + crate::lease::PETS_WITHIN,
+    match watchdog_of(cluster, other).filter(|_| is_unheard && cluster.ledger().record().is_some_and(has_more)) {
+        Some(timeout) => by_any_clock(cluster.config().cluster.timing.lease() + timeout) + crate::lease::PETS_WITHIN,
         None => Duration::ZERO,
     }
 }
@@ -138,7 +139,7 @@ pub(crate) fn unheard_is_reset_within(cluster: &Cluster, other: &NodeName) -> Du
 /// it may have no gate, and hang until a watchdog like the one here resets it, of whatever driver.
 fn stranger_is_reset_within(cluster: &Cluster) -> Duration {
     let gone = cluster.lifetime() + crate::lease::EXPIRES_WITHIN;
-    let Some(device) = &cluster.config.cluster.watchdog else { return gone };
+    let Some(device) = &cluster.config().cluster.watchdog else { return gone };
     let timeout = u32::try_from(device.timeout.as_millis()).unwrap_or(u32::MAX);
     gone.max(by_any_clock(hearth_types::fence::reset::reset_within(timeout)) + crate::lease::PETS_WITHIN)
 }
@@ -146,13 +147,13 @@ fn stranger_is_reset_within(cluster: &Cluster) -> Duration {
 /// Within which time a hardware watchdog resets the other machine, as that stated: in its heartbeats, to this run or to one
 /// before, or else in the record. A softdog proves nothing by time (R-LEASE-7).
 pub(crate) fn watchdog_of(cluster: &Cluster, other: &NodeName) -> Option<Duration> {
-    let record = cluster.ledger.record();
+    let record = cluster.ledger().record();
     // Before that the record cannot say that it has acted (R-WIRE-6).
     let known = record.is_none_or(|record| record.wire_version >= hearth_cib::WATCHED_FROM);
-    let claimed = cluster.members.peer(other).filter(|_| known)?.last_heartbeat.as_ref();
+    let claimed = cluster.members().peer(other).filter(|_| known)?.last_heartbeat.as_ref();
     let millis = match claimed.map(|claimed| claimed.watchdog.as_ref()) {
         Some(stated) => stated.filter(|armed| !crate::lease::watchdog::is_software(armed))?.timeout_ms,
-        None => match cluster.ledger.peer_watchdog(other) {
+        None => match cluster.ledger().peer_watchdog(other) {
             Some(stated) => stated?,
             None => record?.nodes.get(other)?.watchdog_ms?,
         },
@@ -163,13 +164,13 @@ pub(crate) fn watchdog_of(cluster: &Cluster, other: &NodeName) -> Option<Duratio
 /// Writes down what the other machine's heartbeat says of its watchdog: its entry in the record may never be decided, and
 /// this node may start anew before it goes on alone.
 pub(crate) fn remember_watchdog(cluster: &mut Cluster, heartbeat: &Heartbeat) {
-    if cluster.config.cluster.tiebreaker_disk.is_none() || cluster.peer().as_ref() != Some(&heartbeat.from) {
+    if cluster.config().cluster.tiebreaker_disk.is_none() || cluster.peer().as_ref() != Some(&heartbeat.from) {
         return;
     }
     let armed = heartbeat.watchdog.as_ref().filter(|armed| !crate::lease::watchdog::is_software(armed));
     let millis = armed.map(|armed| armed.timeout_ms);
-    if millis != cluster.ledger.peer_watchdog(&heartbeat.from).flatten() {
-        cluster.ledger.set_peer_watchdog(&heartbeat.from, millis);
+    if millis != cluster.ledger().peer_watchdog(&heartbeat.from).flatten() {
+        cluster.ledger_mut().set_peer_watchdog(&heartbeat.from, millis);
     }
 }
 
@@ -180,8 +181,8 @@ pub(crate) fn reset_beyond_doubt_at(
     timeout: Duration,
     claimed: Timestamp,
 ) -> Timestamp {
-    let span = cluster.config.cluster.timing.lease() + timeout;
-    cluster.members.last_vouched_at(other).max(claimed) + by_any_clock(span) + crate::lease::PETS_WITHIN
+    let span = cluster.config().cluster.timing.lease() + timeout;
+    cluster.members().last_vouched_at(other).max(claimed) + by_any_clock(span) + crate::lease::PETS_WITHIN
 }
 
 impl DiskClaim {
@@ -189,17 +190,17 @@ impl DiskClaim {
     /// it is off.
     pub(crate) fn is_claimed_by_other(&self, cluster: &Cluster) -> bool {
         let claimed = matches!(
-            cluster.ledger.record().and_then(|record| record.permit),
+            cluster.ledger().record().and_then(|record| record.permit),
             Some(PermitKind::Tiebreaker | PermitKind::Watchdog)
         );
-        claimed && cluster.config.cluster.tiebreaker_disk.is_some() && self.holder() == Some(ClaimHolder::Theirs)
+        claimed && cluster.config().cluster.tiebreaker_disk.is_some() && self.holder() == Some(ClaimHolder::Theirs)
     }
 
     /// A disk that hangs says nothing; how long it has been silent says it.
     fn note_silent_disk(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
         let Some(told) = &self.told else { return };
         let silent = now.since(self.heard_at);
-        if silent > told.every + cluster.config.cluster.timing.deadtime && self.trouble.is_none() {
+        if silent > told.every + cluster.config().cluster.timing.deadtime && self.trouble.is_none() {
             self.trouble_with_tiebreaker(
                 cluster,
                 fx,
@@ -215,7 +216,7 @@ impl DiskClaim {
             let text = format!(
                 "The tiebreaker {device} cannot be used: {trouble}. In a split this node would stop its groups."
             );
-            fx.events.note(now, Severity::Error, "tiebreaker-fails", cluster.local.clone(), text);
+            fx.events.note(now, Severity::Error, "tiebreaker-fails", cluster.local().clone(), text);
         }
         self.trouble = Some(trouble);
     }
@@ -236,7 +237,7 @@ impl DiskClaim {
         };
         if self.trouble.take().is_some() {
             let text = format!("The tiebreaker {} works again.", told.device);
-            fx.events.note(now, Severity::Info, "tiebreaker-works", cluster.local.clone(), text);
+            fx.events.note(now, Severity::Info, "tiebreaker-works", cluster.local().clone(), text);
         }
         if seen.number != told.number {
             return;
@@ -255,7 +256,7 @@ impl DiskClaim {
             }
             ClaimHolder::Nobody => return,
         };
-        fx.events.record_cause(now, Severity::Info, name, cluster.local.clone(), text);
+        fx.events.record_cause(now, Severity::Info, name, cluster.local().clone(), text);
     }
 }
 
@@ -269,33 +270,33 @@ impl Lease {
         other: &NodeName,
         other_is_off: bool,
     ) -> ClaimWant {
-        let lease = cluster.config.cluster.timing.lease();
-        let view = cluster.members.peer(other);
-        let alive = cluster.members.is_alive(other);
+        let lease = cluster.config().cluster.timing.lease();
+        let view = cluster.members().peer(other);
+        let alive = cluster.members().is_alive(other);
         let one_way = view.is_some_and(|view| view.liveness == hearth_membership::Liveness::OneWay);
-        let lost = !alive && !one_way && now >= cluster.members.lost_at(other);
+        let lost = !alive && !one_way && now >= cluster.members().lost_at(other);
         let epoch = match self.disk_claim.told.as_ref().map(|told| &told.want) {
             Some(ClaimWant::Hold { epoch, .. }) => *epoch,
-            _ => cluster.ledger.number_seen() + 1,
+            _ => cluster.ledger().number_seen() + 1,
         };
         let hold = ClaimWant::Hold { epoch, other_is_off };
         // What another one has to stop for is not claimed by who cannot serve it (R-MEM-7).
         let dark = self.is_cut_off(cluster);
-        let Some(record) = cluster.ledger.record() else {
+        let Some(record) = cluster.ledger().record() else {
             // Who gave up its epoch knows that the other one goes on: only that one, or a person, lets it in.
-            let founds = lost && !dark && cluster.ledger.given_up().is_empty();
+            let founds = lost && !dark && cluster.ledger().given_up().is_empty();
             return if alive { ClaimWant::Rest } else { if founds { hold } else { ClaimWant::Idle } };
         };
-        if !cluster.ledger.takes_part() {
+        if !cluster.ledger().takes_part() {
             return ClaimWant::Idle;
         }
-        if cluster.ledger.is_sole() {
+        if cluster.ledger().is_sole() {
             // By whatever permit it went on alone: the other one must not when it comes up unheard.
             return hold;
         }
-        let vouched = cluster.members.vouched_at(other).is_some_and(|at| now.since(at) < lease / 2);
+        let vouched = cluster.members().vouched_at(other).is_some_and(|at| now.since(at) < lease / 2);
         let same = view.and_then(|view| view.last_heartbeat.as_ref()?.epoch.as_ref()) == Some(&record.epoch);
-        let holding = resources.executor.holds_anything();
+        let holding = resources.executor().holds_anything();
         if (alive && same && vouched) || (!holding && (one_way || dark)) {
             return ClaimWant::Rest;
         }
@@ -309,11 +310,11 @@ impl Lease {
 
     /// Until when the tiebreaker favours this node (section 3); none: it does not.
     pub(crate) fn favoured_until(&self, cluster: &Cluster) -> Option<Timestamp> {
-        let lease = cluster.config.cluster.timing.lease();
-        match (&cluster.config.cluster.tiebreaker_disk, cluster.counted_on()) {
+        let lease = cluster.config().cluster.timing.lease();
+        match (&cluster.config().cluster.tiebreaker_disk, cluster.counted_on()) {
             (Some(_), _) => self.disk_claim.favoured_until(lease),
             (None, Some(Named::Disk)) => None,
-            (None, _) => cluster.connectivity.favoured_until(lease),
+            (None, _) => cluster.connectivity().favoured_until(lease),
         }
     }
 
@@ -322,7 +323,7 @@ impl Lease {
         let state = &self.disk_claim;
         let Some(told) = &state.told else { return Err("there is no tiebreaker".to_owned()) };
         if let Some(version) =
-            cluster.ledger.record().map(|it| it.wire_version).filter(|it| *it < hearth_cib::WATCHED_FROM)
+            cluster.ledger().record().map(|it| it.wire_version).filter(|it| *it < hearth_cib::WATCHED_FROM)
         {
             // Who speaks that does not stop for a claim that it lost, and its watchdog is not on record (R-WIRE-6).
             let way = "upgrade hearthd on both, and remove `wire_version` from ha.cf";
@@ -338,7 +339,7 @@ impl Lease {
         Err(match (state.holder(), &state.trouble) {
             (_, Some(trouble)) => format!("the tiebreaker {} cannot be used: {trouble}", told.device),
             (Some(ClaimHolder::Theirs), _) => format!("{} holds the disk lock on {}", told.other, told.device),
-            _ if cluster.ledger.has_no_epoch() && !cluster.ledger.given_up().is_empty() => {
+            _ if cluster.ledger().has_no_epoch() && !cluster.ledger().given_up().is_empty() => {
                 format!("{} continues, and this node must rejoin it", told.other)
             }
             _ => format!("this node asks for the disk lock on {}", told.device),
@@ -354,8 +355,8 @@ impl Lease {
         now: Timestamp,
         other_is_off: bool,
     ) {
-        let timing = cluster.config.cluster.timing;
-        let order = match (cluster.config.cluster.tiebreaker_disk.clone(), cluster.peer()) {
+        let timing = cluster.config().cluster.timing;
+        let order = match (cluster.config().cluster.tiebreaker_disk.clone(), cluster.peer()) {
             (Some(device), Some(other)) => {
                 let want = self.claim_wanted(cluster, resources, now, &other, other_is_off);
                 let held = |want: &ClaimWant| matches!(want, ClaimWant::Hold { .. });

@@ -90,7 +90,7 @@ impl FenceSlot {
             Ok(seen) => {
                 if self.trouble.take().is_some() {
                     let text = format!("The slot of this node on {device} can be used again.");
-                    fx.events.note(now, Severity::Info, "slot-works", cluster.local.clone(), text);
+                    fx.events.note(now, Severity::Info, "slot-works", cluster.local().clone(), text);
                 }
                 self.seen = Some((seen.began_at, seen.patience));
                 if let Some(by) = seen.pill.filter(|_| self.pill.is_none()) {
@@ -98,7 +98,7 @@ impl FenceSlot {
                         "{by} has fenced this node through the shared disk (poison pill): it stops everything, and its \
                          watchdog resets it."
                     );
-                    fx.events.record_cause(now, Severity::Error, "poisoned", cluster.local.clone(), text);
+                    fx.events.record_cause(now, Severity::Error, "poisoned", cluster.local().clone(), text);
                     self.pill = Some(by);
                 }
             }
@@ -108,7 +108,7 @@ impl FenceSlot {
                         "The slot of this node on {device} cannot be used: {trouble}. If this node also loses its peer, it \
                          stops everything."
                     );
-                    fx.events.note(now, Severity::Error, "slot-fails", cluster.local.clone(), text);
+                    fx.events.note(now, Severity::Error, "slot-fails", cluster.local().clone(), text);
                 }
                 self.trouble = Some(trouble);
             }
@@ -119,14 +119,14 @@ impl FenceSlot {
 impl Watchdog {
     /// What the slot is to state, if this machine needs one: a witness runs nothing that anybody would have to end.
     fn slot_order(&self, cluster: &Cluster) -> Option<SlotOrder> {
-        let settings = &cluster.config.cluster;
+        let settings = &cluster.config().cluster;
         let device = settings.fencing.disk()?.program.clone();
         let patience = hearth_config::slot_patience(settings)?;
         let watchdog = self.stated().map(|armed| {
             let timeout = Duration::from_millis(u64::from(armed.timeout_ms));
             (timeout, self.outlives_the_kernel().is_some())
         });
-        (!cluster.config.resources.is_witness(&cluster.local)).then_some(SlotOrder { device, patience, watchdog })
+        (!cluster.config().resources.is_witness(cluster.local())).then_some(SlotOrder { device, patience, watchdog })
     }
 
     /// How long the others may need at most until a pill for this machine proves something (R-PAIR-2), by what it states.
@@ -136,7 +136,7 @@ impl Watchdog {
             let millis = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
             hearth_config::proven_after(order.patience, reset_within(millis))
         });
-        let usual = hearth_config::slot_proof(&cluster.config.cluster).unwrap_or_default();
+        let usual = hearth_config::slot_proof(&cluster.config().cluster).unwrap_or_default();
         stated.unwrap_or_default().max(usual) + hearth_config::SLOT_IO
     }
 }
@@ -148,8 +148,8 @@ impl Lease {
         // A peer that vouches hears this node, and fences nobody whom it hears. Of three and more a majority vouches for
         // nobody who is lost for it (R-LEASE-3).
         let vouched_at = match cluster.peer() {
-            Some(peer) => cluster.members.vouched_at(&peer),
-            None => cluster.leased_until(now).map(|until| until.before(cluster.config.cluster.timing.lease())),
+            Some(peer) => cluster.members().vouched_at(&peer),
+            None => cluster.leased_until(now).map(|until| until.before(cluster.config().cluster.timing.lease())),
         };
         Some(slot_until(self.fence_slot.seen, self.fence_slot.is_poisoned(), vouched_at))
     }

@@ -18,11 +18,11 @@ use std::time::Duration;
 const RENEW_MAX: Duration = Duration::from_millis(250);
 
 pub(super) fn renew_period(cluster: &Cluster) -> Duration {
-    (cluster.config.cluster.timing.keepalive * 2).min(RENEW_MAX)
+    (cluster.config().cluster.timing.keepalive * 2).min(RENEW_MAX)
 }
 
 fn tick_period(cluster: &Cluster) -> Duration {
-    cluster.config.cluster.timing.keepalive.min(cluster.config.cluster.timing.lease() / 8)
+    cluster.config().cluster.timing.keepalive.min(cluster.config().cluster.timing.lease() / 8)
 }
 
 impl Lease {
@@ -76,7 +76,7 @@ impl Lease {
         if !self.may_announce(now) {
             return;
         }
-        let resources: Vec<ResourceId> = resources.executor.running_addresses().iter().cloned().collect();
+        let resources: Vec<ResourceId> = resources.executor().running_addresses().iter().cloned().collect();
         if !resources.is_empty() {
             fx.out.push(Output::Announce { resources, burst: true });
         }
@@ -86,9 +86,9 @@ impl Lease {
     /// know: they have been silent, another may have them by now, so they are taken again by the wire check (R-TAKE-6).
     /// Without a record there is no right to any of them, and what others hear is that nothing runs here (R-LEASE-8).
     fn lapsed(&self, cluster: &Cluster, resources: &Resources) -> Vec<ResourceId> {
-        let first = resources.guarded.is_empty();
-        let leased = self.inherited_until.is_some_and(|end| cluster.last_wake_at < end);
-        let forgot = cluster.ledger.has_no_epoch();
+        let first = resources.guarded().is_empty();
+        let leased = self.inherited_until.is_some_and(|end| cluster.last_wake_at() < end);
+        let forgot = cluster.ledger().has_no_epoch();
         if !first || !(forgot || (!leased && may_resume_alone(cluster))) {
             return Vec::new();
         }
@@ -98,10 +98,10 @@ impl Lease {
 
     /// Names the addresses that the gate must hold and whose kernel events matter (R-LEASE-8).
     pub(crate) fn guard(&mut self, cluster: &Cluster, resources: &mut Resources, fx: &mut Effects) {
-        if !std::mem::take(&mut resources.guard_dirty) {
+        if !resources.take_guard_change() {
             return;
         }
-        let Some(record) = cluster.ledger.record().or(resources.shadow.as_ref()) else { return };
+        let Some(record) = cluster.ledger().record().or(resources.shadow()) else { return };
         let same = |(model, orphans): &(Model, Table<ResourceId, ResourceSpec>)| {
             model.is_copy(&record.model) && orphans.is_copy(&record.orphans)
         };
@@ -121,13 +121,13 @@ impl Lease {
             .collect();
         let mut known = BTreeSet::new();
         let unique: Vec<ResourceSpec> = addresses.into_iter().filter(|spec| known.insert(spec.id.clone())).collect();
-        if unique != resources.guarded {
+        if unique != *resources.guarded() {
             let given_up = self.lapsed(cluster, resources);
-            let before: BTreeSet<&ResourceId> = resources.guarded.iter().map(|spec| &spec.id).collect();
+            let before: BTreeSet<&ResourceId> = resources.guarded().iter().map(|spec| &spec.id).collect();
             let new = unique.iter().filter(|spec| !before.contains(&spec.id));
             let adoptable: Vec<ResourceSpec> =
-                new.filter(|spec| may_adopt_address(cluster, spec, resources.probes_done)).cloned().collect();
-            resources.guarded.clone_from(&unique);
+                new.filter(|spec| may_adopt_address(cluster, spec, resources.probes_done())).cloned().collect();
+            resources.set_guarded(unique.clone());
             fx.out.insert(0, Output::Guard { resources: unique });
             if !given_up.is_empty() {
                 fx.out.insert(1, Output::GateShut { resources: given_up });
@@ -146,7 +146,7 @@ impl Lease {
         now: Timestamp,
         held: &BTreeSet<ResourceId>,
     ) -> Vec<ResourceId> {
-        let dark = cluster.connectivity.dark_addresses(now, cluster.config.cluster.timing.lease());
+        let dark = cluster.connectivity().dark_addresses(now, cluster.config().cluster.timing.lease());
         if dark.is_empty() && self.dark.is_empty() {
             return Vec::new();
         }
@@ -174,10 +174,10 @@ impl Lease {
         held: &mut Arc<BTreeSet<ResourceId>>,
     ) -> Vec<ResourceId> {
         let alone = std::mem::take(&mut self.returns_alone);
-        let Some(record) = cluster.ledger.record().filter(|_| now > self.served_until) else {
+        let Some(record) = cluster.ledger().record().filter(|_| now > self.served_until) else {
             return Vec::new();
         };
-        let elsewhere = |id: &&ResourceId| alone || record.active_nodes(id).any(|node| *node != cluster.local);
+        let elsewhere = |id: &&ResourceId| alone || record.active_nodes(id).any(|node| *node != *cluster.local());
         let contested: Vec<ResourceId> = held.iter().filter(elsewhere).cloned().collect();
         if contested.is_empty() {
             return contested;
@@ -201,14 +201,14 @@ impl Lease {
         term: LeaseTerm,
         held: &Arc<BTreeSet<ResourceId>>,
     ) {
-        let timing = cluster.config.cluster.timing;
+        let timing = cluster.config().cluster.timing;
         let lease = timing.lease();
         // Done along with a beat, and with what wakes us within a quarter of its period: half the wake-ups, no later tick.
-        let beats = now >= cluster.next_keepalive_at;
+        let beats = now >= cluster.next_keepalive_at();
         if beats || now + tick_period(cluster) / 4 >= self.next_tick_at {
             self.next_tick_at = now + tick_period(cluster);
             self.tick_gate(now, term, self.serving(held), lease, &mut fx.out);
-            if cluster.members.peers().all(|(_, peer)| !peer.is_alive()) {
+            if cluster.members().peers().all(|(_, peer)| !peer.is_alive()) {
                 self.served_unheard_until = self.served_until;
             }
         }
@@ -238,14 +238,24 @@ impl Lease {
                     let text = format!(
                         "The address gate (nftables) is damaged: {trouble}. If hearthd dies now, its addresses answer until their kernel lifetime ends."
                     );
-                    fx.events.note(now, Severity::Warning, "gate-broken", cluster.local.clone(), text);
+                    fx.events.note(now, Severity::Warning, "gate-broken", cluster.local().clone(), text);
                 }
                 None => {
                     let text = "The address gate (nftables) works again.".to_owned();
-                    fx.events.note(now, Severity::Info, "gate-whole", cluster.local.clone(), text);
+                    fx.events.note(now, Severity::Info, "gate-whole", cluster.local().clone(), text);
                 }
             }
             self.gate_trouble = trouble;
         }
+    }
+
+    /// Requests a gate tick at the end of this input, because an address is being started.
+    pub(crate) fn request_tick(&mut self) {
+        self.opens = true;
+    }
+
+    /// Returns true once after [`Lease::request_tick`].
+    pub(crate) fn take_tick_request(&mut self) -> bool {
+        std::mem::take(&mut self.opens)
     }
 }

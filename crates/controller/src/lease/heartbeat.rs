@@ -25,13 +25,13 @@ impl Lease {
         now: Timestamp,
         epoch_age: Duration,
     ) {
-        let timing = cluster.config.cluster.timing;
+        let timing = cluster.config().cluster.timing;
         // A target that was lost or is back is said at once: the DC counts the lease from when it hears of it (R-MEM-9).
         fx.beat_now |= cluster.has_news_of_pings(now);
-        if now >= cluster.next_keepalive_at {
+        if now >= cluster.next_keepalive_at() {
             // A fixed rhythm; after a stall it begins anew, missed beats are not made up for.
-            let next = cluster.next_keepalive_at + timing.keepalive;
-            cluster.next_keepalive_at = if next > now { next } else { now + timing.keepalive };
+            let next = cluster.next_keepalive_at() + timing.keepalive;
+            cluster.schedule_keepalive(if next > now { next } else { now + timing.keepalive });
         } else if !fx.beat_now || now.since(self.beat_at) < agreement.out_of_turn(cluster) {
             return;
         }
@@ -39,7 +39,7 @@ impl Lease {
         self.beat_at = now;
         let (version, heartbeat) =
             (cluster.heartbeat_version(now), Arc::new(self.make_heartbeat(cluster, resources, now, epoch_age)));
-        for position in 0..cluster.config.cluster.media.len() {
+        for position in 0..cluster.config().cluster.media.len() {
             let link = LinkId(position as u8);
             let message = Message::Heartbeat(heartbeat.clone());
             fx.out.push(Output::Send { link, version, message });
@@ -54,44 +54,44 @@ impl Lease {
         epoch_age: Duration,
     ) -> Heartbeat {
         cluster.state_files_alike();
-        let timing = cluster.config.cluster.timing;
-        let own_clone = cluster.members.is_own_name_cloned();
-        let number = cluster.members.next_message(now);
-        let stall = cluster.members.take_stall();
+        let timing = cluster.config().cluster.timing;
+        let own_clone = cluster.members().is_own_name_cloned();
+        let number = cluster.members_mut().next_message(now);
+        let stall = cluster.members_mut().take_stall();
         let held = self.held_addresses(resources);
-        let gated = cluster.config.is_gated() && self.gate_trouble.is_none();
+        let gated = cluster.config().is_gated() && self.gate_trouble.is_none();
         let refused = if cluster.is_many() { cluster.not_vouched_for() } else { BTreeSet::new() };
-        let entitled = if cluster.is_many() { cluster.ledger.is_voting() } else { cluster.ledger.record().is_some() };
-        let mut peers = cluster.members.reports(now, |name| !own_clone && entitled && !refused.contains(name));
+        let entitled =
+            if cluster.is_many() { cluster.ledger().is_voting() } else { cluster.ledger().record().is_some() };
+        let mut peers = cluster.members_mut().reports(now, |name| !own_clone && entitled && !refused.contains(name));
         self.judge_reports(cluster, now, &mut peers);
         cluster.report_marks(&mut peers);
         let statement = self.make_statement(cluster, now, epoch_age);
-        let sequence = cluster.members.next_sequence();
-        let pings = cluster.connectivity.pings(now, timing.deadping);
-        cluster.said_pings = pings.0;
-        let record = cluster.ledger.record();
+        let sequence = cluster.members_mut().next_sequence();
+        let pings = cluster.publish_pings(now);
+        let record = cluster.ledger().record();
         Heartbeat {
-            from: cluster.local.clone(),
-            identity: cluster.ledger.identity(),
-            incarnation: cluster.incarnation,
+            from: cluster.local().clone(),
+            identity: cluster.ledger().identity(),
+            incarnation: cluster.incarnation(),
             sequence,
             number,
             epoch: record.map(|record| record.epoch.clone()),
             lineage: record.map(|record| record.lineage.clone()).unwrap_or_default(),
-            admission: record.and_then(|record| record.nodes.get(&cluster.local)).map(|node| node.admission),
-            applied: cluster.ledger.decided(),
-            decided: cluster.ledger.decided(),
+            admission: record.and_then(|record| record.nodes.get(cluster.local())).map(|node| node.admission),
+            applied: cluster.ledger().decided(),
+            decided: cluster.ledger().decided(),
             status: cluster.status_word(),
             deadtime_ms: timing.deadtime.as_millis() as u32,
             versions: cluster.spoken(),
-            digest: cluster.digest,
+            digest: cluster.digest(),
             stall_us: stall.as_micros().min(u128::from(u32::MAX)) as u32,
             gated: if gated { named(held.iter()) } else { Vec::new() },
-            unservable: named(cluster.connectivity.unservable(now, timing.carrier_grace).iter()),
+            unservable: named(cluster.connectivity().unservable(now, timing.carrier_grace).iter()),
             pings,
             answer_now: self.wants_answer(now, &timing, record),
-            has_carrier: cluster.connectivity.has_carrier(&held),
-            dc: cluster.ledger.dc(),
+            has_carrier: cluster.connectivity().has_carrier(&held),
+            dc: cluster.ledger().dc(),
             voters: record
                 .map(|record| record.voters.iter().map(|voter| voter.name.clone()).collect())
                 .unwrap_or_default(),
@@ -100,7 +100,7 @@ impl Lease {
             statement,
             mark: Some(cluster.own_mark()),
             watchdog: self.watchdog.stated(),
-            strangers: cluster.unlisted.strangers(now, timing.deadtime),
+            strangers: cluster.unlisted().strangers(now, timing.deadtime),
             tiebreaker: cluster.own_tiebreaker(),
         }
     }
@@ -114,18 +114,18 @@ impl Lease {
         interface: &str,
         carrier: Carrier,
     ) {
-        let grace = cluster.config.cluster.timing.carrier_grace;
-        let heard = cluster.connectivity.links_have_carrier();
-        if !cluster.connectivity.carrier_changed(now, interface, carrier, grace) {
+        let grace = cluster.config().cluster.timing.carrier_grace;
+        let heard = cluster.connectivity().links_have_carrier();
+        if !cluster.connectivity_mut().carrier_changed(now, interface, carrier, grace) {
             return;
         }
-        if !heard && cluster.connectivity.links_have_carrier() {
+        if !heard && cluster.connectivity().links_have_carrier() {
             // What was silent while no link had carrier accuses nobody: this node listens anew.
-            cluster.members.listen_anew(now);
+            cluster.members_mut().listen_anew(now);
         }
         if carrier == Carrier::Up {
             let here = self.wanted_or_held(cluster, resources);
-            cluster.connectivity.carrier_is_back(interface, |resource| here.contains(resource));
+            cluster.connectivity_mut().carrier_is_back(interface, |resource| here.contains(resource));
         }
         fx.beat_now = true;
         let (severity, name, text) = match carrier {
@@ -141,7 +141,7 @@ impl Lease {
 
     /// When a heartbeat that waits for its turn may go, over a line or with news of ping targets; none: none waits so.
     pub(crate) fn out_of_turn_at(&self, cluster: &Cluster, agreement: &Agreement, fx: &Effects) -> Option<Timestamp> {
-        let has_news = cluster.has_news_of_pings(cluster.last_wake_at);
+        let has_news = cluster.has_news_of_pings(cluster.last_wake_at());
         if !fx.beat_now && !has_news {
             return None;
         }

@@ -46,37 +46,37 @@ pub(crate) const PETS_WITHIN: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Lease {
     /// Whether this run knows what is decided (R-LEASE-5).
-    pub confirmed: bool,
+    confirmed: bool,
     suspended: Option<Suspension>,
     /// When this run last lost its right or what it knew, or heard something new of who is there: an answer may change
     /// that soon.
     #[serde(default)]
-    pub news_at: Timestamp,
+    news_at: Timestamp,
     /// What the daemon before us left, and until when it may be ticked for.
-    pub inherited: Vec<StartedResource>,
+    inherited: Vec<StartedResource>,
     inherited_until: Option<Timestamp>,
-    pub term: LeaseTerm,
+    term: LeaseTerm,
     isolated: bool,
     dark: BTreeSet<ResourceId>,
     next_tick_at: Timestamp,
     /// Addresses are being started, however many: the gate is ticked for all of them at the end of this turn.
     #[serde(skip)]
-    pub opens: bool,
+    opens: bool,
     next_renew_at: Timestamp,
-    pub beat_at: Timestamp,
+    beat_at: Timestamp,
     /// When the peer was last heard two-way in our epoch.
-    pub last_together: Option<Timestamp>,
+    last_together: Option<Timestamp>,
     /// Until when addresses have been let answer, at most.
-    pub served_until: Timestamp,
+    served_until: Timestamp,
     /// Until when they have been while no other node was heard.
     #[serde(default)]
-    pub served_unheard_until: Timestamp,
+    served_unheard_until: Timestamp,
     /// The last moment at which anything was not confirmed stopped here.
-    pub held_until: Timestamp,
+    held_until: Timestamp,
     /// For how long nothing ran here when this run began, if the run before had stopped everything; none as soon as this one
     /// may serve.
     #[serde(default)]
-    pub idle_before: Option<Duration>,
+    idle_before: Option<Duration>,
     /// A peer that cannot be read may have taken over while this node stood still.
     #[serde(default)]
     doubts: bool,
@@ -87,26 +87,85 @@ pub(crate) struct Lease {
     #[serde(default)]
     ended: bool,
     /// Whether anything was at the last look.
-    pub holding: bool,
+    holding: bool,
     /// When a voter last stated that no more is decided than is applied here.
     current_at: Timestamp,
     /// What runs by the executor's word, for the next daemon.
     #[serde(default)]
-    pub started: StartedList,
+    started: StartedList,
     /// What waits for people, for the next daemon too.
     #[serde(default)]
-    pub failures: BTreeMap<ResourceId, OpenFailure>,
+    failures: BTreeMap<ResourceId, OpenFailure>,
     /// The newest note for it.
     #[serde(default)]
     noted: Option<BootNote>,
     /// What was named to the gate last follows from these.
     #[serde(skip)]
     guarded_by: Option<(Model, Table<ResourceId, ResourceSpec>)>,
-    pub watchdog: Watchdog,
-    pub self_reset: SelfReset,
-    pub fence_slot: FenceSlot,
-    pub disk_claim: DiskClaim,
-    pub gate_trouble: Option<String>,
+    watchdog: Watchdog,
+    self_reset: SelfReset,
+    fence_slot: FenceSlot,
+    disk_claim: DiskClaim,
+    gate_trouble: Option<String>,
+}
+
+/// Read access for the other parts.
+impl Lease {
+    pub(crate) fn confirmed(&self) -> bool {
+        self.confirmed
+    }
+
+    pub(crate) fn disk_claim(&self) -> &DiskClaim {
+        &self.disk_claim
+    }
+
+    pub(crate) fn failures(&self) -> &BTreeMap<ResourceId, OpenFailure> {
+        &self.failures
+    }
+
+    pub(crate) fn fence_slot(&self) -> &FenceSlot {
+        &self.fence_slot
+    }
+
+    pub(crate) fn gate_trouble(&self) -> Option<&str> {
+        self.gate_trouble.as_deref()
+    }
+
+    pub(crate) fn held_until(&self) -> Timestamp {
+        self.held_until
+    }
+
+    pub(crate) fn idle_before(&self) -> Option<Duration> {
+        self.idle_before
+    }
+
+    pub(crate) fn inherited(&self) -> &[StartedResource] {
+        &self.inherited
+    }
+
+    pub(crate) fn last_together(&self) -> Option<Timestamp> {
+        self.last_together
+    }
+
+    pub(crate) fn self_reset(&self) -> &SelfReset {
+        &self.self_reset
+    }
+
+    pub(crate) fn served_unheard_until(&self) -> Timestamp {
+        self.served_unheard_until
+    }
+
+    pub(crate) fn served_until(&self) -> Timestamp {
+        self.served_until
+    }
+
+    pub(crate) fn term(&self) -> LeaseTerm {
+        self.term
+    }
+
+    pub(crate) fn watchdog(&self) -> &Watchdog {
+        &self.watchdog
+    }
 }
 
 impl Lease {
@@ -156,7 +215,7 @@ impl Lease {
 
     /// Whether it can hear nobody for want of a carrier: then the silence of others says nothing of them (R-MEM-7).
     pub(crate) fn is_cut_off(&self, cluster: &Cluster) -> bool {
-        self.isolated || !cluster.connectivity.links_have_carrier()
+        self.isolated || !cluster.connectivity().links_have_carrier()
     }
 
     fn inherited_specs(&self) -> impl Iterator<Item = &ResourceSpec> {
@@ -192,8 +251,8 @@ impl Lease {
 
     /// Addresses that run here: our own, and until everything is probed those that the daemon before us left.
     pub(crate) fn held_addresses(&self, resources: &Resources) -> Arc<BTreeSet<ResourceId>> {
-        let running = resources.executor.running_addresses();
-        if resources.probes_done || self.confirmed || self.inherited.is_empty() {
+        let running = resources.executor().running_addresses();
+        if resources.probes_done() || self.confirmed || self.inherited.is_empty() {
             return running.clone();
         }
         let left = self.inherited_specs().filter(|spec| spec.address().is_some());
@@ -202,9 +261,9 @@ impl Lease {
 
     /// What was here when its carrier came back, and has gone elsewhere, is not expected back at once.
     pub(crate) fn let_addresses_go(&self, cluster: &mut Cluster, resources: &Resources, now: Timestamp) {
-        if cluster.connectivity.has_stayed() {
+        if cluster.connectivity().has_stayed() {
             let here = self.wanted_or_held(cluster, resources);
-            cluster.connectivity.let_go(now, |resource| here.contains(resource));
+            cluster.connectivity_mut().let_go(now, |resource| here.contains(resource));
         }
     }
 
@@ -219,9 +278,9 @@ impl Lease {
     /// Addresses that run here, or that the record wants here.
     pub(crate) fn wanted_or_held(&self, cluster: &Cluster, resources: &Resources) -> BTreeSet<ResourceId> {
         let mut here = BTreeSet::clone(&self.held_addresses(resources));
-        if let Some(record) = cluster.ledger.record() {
+        if let Some(record) = cluster.ledger().record() {
             let wanted = record.model.resources().map(|(_, spec)| &spec.id);
-            here.extend(wanted.filter(|id| record.wants(id, &cluster.local).is_some()).cloned());
+            here.extend(wanted.filter(|id| record.wants(id, cluster.local()).is_some()).cloned());
         }
         here
     }
@@ -230,7 +289,7 @@ impl Lease {
     /// current, where nobody could have been given it by time or by a tiebreaker since.
     pub(crate) fn keep_undecided(&self, cluster: &Cluster, now: Timestamp) -> LeaseTerm {
         let counted_on = cluster.has_tiebreaker() || cluster.counted_on().is_some();
-        let record = cluster.ledger.record().filter(|record| !record.has_leases());
+        let record = cluster.ledger().record().filter(|record| !record.has_leases());
         match record.filter(|_| self.is_undecided(cluster, now) && !counted_on) {
             Some(record) => rules::lease_term(&self.lease_inputs(cluster, now, false, Some(record))),
             None => LeaseTerm::No,
@@ -239,23 +298,23 @@ impl Lease {
 
     /// What the table is asked with, by that record.
     fn lease_inputs(&self, cluster: &Cluster, now: Timestamp, isolated: bool, record: Option<&Record>) -> LeaseInputs {
-        let timing = cluster.config.cluster.timing;
+        let timing = cluster.config().cluster.timing;
         let leases = record.is_some_and(Record::has_leases);
         let peer = cluster.only_other();
         LeaseInputs {
             now,
             voters: record.map(|record| record.voters.len()),
-            takes_part: cluster.ledger.takes_part(),
+            takes_part: cluster.ledger().takes_part(),
             isolated,
             tiebreaker: cluster.has_tiebreaker() || cluster.counted_on().is_some(),
-            disk: cluster.config.cluster.tiebreaker_disk.is_some(),
+            disk: cluster.config().cluster.tiebreaker_disk.is_some(),
             superseded: self.disk_claim.is_claimed_by_other(cluster),
-            vouched_at: peer.as_ref().and_then(|peer| cluster.members.vouched_at(peer)),
+            vouched_at: peer.as_ref().and_then(|peer| cluster.members().vouched_at(peer)),
             favoured_until: self.favoured_until(cluster),
             inherited_until: self.inherited_until.filter(|_| !self.confirmed || leases),
             leased_until: if leases { cluster.leased_until(now) } else { None },
             lost: record
-                .and_then(|record| record.nodes.get(&cluster.local))
+                .and_then(|record| record.nodes.get(cluster.local()))
                 .is_some_and(|node| node.member == MemberState::Lost),
             slot_until: self.slot_until(cluster, now),
             lease: timing.lease(),
@@ -271,7 +330,7 @@ impl Lease {
         fx: &mut Effects,
         now: Timestamp,
     ) -> (Arc<BTreeSet<ResourceId>>, Vec<ResourceId>) {
-        let timing = cluster.config.cluster.timing;
+        let timing = cluster.config().cluster.timing;
         let lease = timing.lease();
         let listened = self.suspended.is_some_and(|suspension| now.since(suspension.since) >= timing.deadtime);
         if listened && !hears_another_line(cluster) {
@@ -279,7 +338,7 @@ impl Lease {
             self.resume(cluster, fx, now, "no other node was heard for deadtime");
         }
         self.doubts = self.doubts && cluster.any_refused_words(now).is_some();
-        let holding = resources.executor.holds_anything();
+        let holding = resources.executor().holds_anything();
         if holding || self.holding {
             self.held_until = now;
         }
@@ -289,21 +348,21 @@ impl Lease {
         }
         let held = self.held_addresses(resources);
         // Over a line or a disk, which go on: a peer counts as alive for longer than the lease after which all is to stop.
-        let heard = cluster.members.peers().any(|(_, peer)| peer.is_alive() && now.since(peer.last_heard_at) < lease);
-        let isolated = !heard && cluster.connectivity.is_isolated(now, &held, lease);
+        let heard = cluster.members().peers().any(|(_, peer)| peer.is_alive() && now.since(peer.last_heard_at) < lease);
+        let isolated = !heard && cluster.connectivity().is_isolated(now, &held, lease);
         if isolated != self.isolated {
             self.isolated = isolated;
             if isolated {
                 let text = "No interface of this node has a carrier: it stops its groups.".to_owned();
-                fx.events.record_cause(now, Severity::Error, "isolated", cluster.local.clone(), text);
+                fx.events.record_cause(now, Severity::Error, "isolated", cluster.local().clone(), text);
             } else {
                 let text = "This node has a carrier again.".to_owned();
-                fx.events.record_cause(now, Severity::Info, "isolated-ended", cluster.local.clone(), text);
+                fx.events.record_cause(now, Severity::Info, "isolated-ended", cluster.local().clone(), text);
                 // It has stopped what it held: by now another may have it (R-LEASE-5, silence).
                 self.suspend(cluster, fx, now);
             }
         }
-        let record = cluster.ledger.record().filter(|_| self.confirmed);
+        let record = cluster.ledger().record().filter(|_| self.confirmed);
         let held_right = self.term != LeaseTerm::No;
         let inputs = self.lease_inputs(cluster, now, isolated, record);
         self.term = rules::lease_term(&inputs);
@@ -315,9 +374,9 @@ impl Lease {
             self.suspend(cluster, fx, now);
         }
         if !held_right && self.term != LeaseTerm::No {
-            let unheard = cluster.members.peers().all(|(_, peer)| !peer.is_alive());
+            let unheard = cluster.members().peers().all(|(_, peer)| !peer.is_alive());
             let lapsed = !held.is_empty() && self.inherited_until.is_none_or(|end| end <= now);
-            self.returns_alone = lapsed && unheard && cluster.ledger.is_sole();
+            self.returns_alone = lapsed && unheard && cluster.ledger().is_sole();
         }
         let dark = self.withdraw_dark(cluster, fx, now, &held);
         (held, dark)
@@ -325,7 +384,23 @@ impl Lease {
 
     /// Whether anything runs here that could write to a disk, or may, by what the daemon before has left.
     pub(crate) fn may_write(&self, resources: &Resources) -> bool {
-        let left = self.inherited.iter().filter(|_| !resources.probes_done);
+        let left = self.inherited.iter().filter(|_| !resources.probes_done());
         self.started.iter().chain(left).any(|started| started.spec.address().is_none())
+    }
+
+    pub(crate) fn watchdog_mut(&mut self) -> &mut Watchdog {
+        &mut self.watchdog
+    }
+
+    pub(crate) fn self_reset_mut(&mut self) -> &mut SelfReset {
+        &mut self.self_reset
+    }
+
+    pub(crate) fn fence_slot_mut(&mut self) -> &mut FenceSlot {
+        &mut self.fence_slot
+    }
+
+    pub(crate) fn disk_claim_mut(&mut self) -> &mut DiskClaim {
+        &mut self.disk_claim
     }
 }

@@ -36,17 +36,17 @@ pub(super) struct Suspension {
 /// Whether a peer is heard whose epoch does not lead to ours, or whose run has not said yet where it stands: who goes on
 /// is settled first, or two would serve.
 pub(super) fn hears_another_line(cluster: &Cluster) -> bool {
-    let mut heard = cluster.members.peers().map(|(_, peer)| peer).filter(|peer| peer.is_heard());
+    let mut heard = cluster.members().peers().map(|(_, peer)| peer).filter(|peer| peer.is_heard());
     heard.any(|peer| {
         let said = peer.last_heartbeat.as_ref().filter(|claimed| Some(claimed.incarnation) == peer.incarnation);
-        let relation = said.map(|claimed| cluster.ledger.relation(claimed.epoch.as_ref(), &claimed.lineage));
+        let relation = said.map(|claimed| cluster.ledger().relation(claimed.epoch.as_ref(), &claimed.lineage));
         matches!(relation, None | Some(Relation::Ahead | Relation::Rival))
     })
 }
 
 /// A sole voter that, as it persisted, has not heard the other machine since it went on alone (R-MEM-8).
 pub(crate) fn may_resume_alone(cluster: &Cluster) -> bool {
-    cluster.ledger.is_sole() && !cluster.ledger.has_heard_peer()
+    cluster.ledger().is_sole() && !cluster.ledger().has_heard_peer()
 }
 
 impl Lease {
@@ -80,7 +80,13 @@ impl Lease {
 
     pub(super) fn resume(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp, why: &str) {
         if self.suspended.take().is_some() {
-            fx.events.note(now, Severity::Info, RESUMED, cluster.local.clone(), format!("This node continues: {why}."));
+            fx.events.note(
+                now,
+                Severity::Info,
+                RESUMED,
+                cluster.local().clone(),
+                format!("This node continues: {why}."),
+            );
             self.next_tick_at = now;
             fx.announce_burst = true;
         }
@@ -95,34 +101,34 @@ impl Lease {
         heartbeat: &Heartbeat,
         relation: Relation,
     ) {
-        let Some(record) = cluster.ledger.record() else { return };
+        let Some(record) = cluster.ledger().record() else { return };
         // Who has forgotten what was decided confirms nothing (R-LEDGER-3).
-        let alive = cluster.members.is_alive(&heartbeat.from) && cluster.rolled_back_from(&heartbeat.from).is_none();
+        let alive = cluster.members().is_alive(&heartbeat.from) && cluster.rolled_back_from(&heartbeat.from).is_none();
         if alive && heartbeat.epoch.as_ref() == Some(&record.epoch) {
             self.last_together = Some(now);
         }
         let current = match relation {
             Relation::Same if heartbeat.epoch.as_ref() == Some(&record.epoch) => heartbeat.decided <= record.applied,
             // Its word that it knows no newer epoch than ours.
-            Relation::Same | Relation::Behind => cluster.ledger.is_sole(),
+            Relation::Same | Relation::Behind => cluster.ledger().is_sole(),
             Relation::Ahead | Relation::Rival => false,
         };
         // Only a voter knows what is decided; beside a sole one, all others that could have gone on.
         let votes = !cluster.is_many()
             || record.voters.iter().any(|voter| voter.name == heartbeat.from)
-            || (cluster.ledger.is_sole() && cluster.hears_all_behind(record));
-        if !alive || !current || !votes || !cluster.ledger.takes_part() {
+            || (cluster.ledger().is_sole() && cluster.hears_all_behind(record));
+        if !alive || !current || !votes || !cluster.ledger().takes_part() {
             return;
         }
         self.current_at = now;
         self.doubts = false;
         if !self.confirmed {
-            self.confirmed = true;
+            self.set_confirmed();
             let text = format!("{} confirms the cluster state of this node.", heartbeat.from);
-            fx.events.note(now, Severity::Info, "confirmed", cluster.local.clone(), text);
+            fx.events.note(now, Severity::Info, "confirmed", cluster.local().clone(), text);
             fx.record_changed = true;
         }
-        let heard = heartbeat.peers.iter().find(|report| report.node == cluster.local).map(|report| report.heard);
+        let heard = heartbeat.peers.iter().find(|report| report.node == *cluster.local()).map(|report| report.heard);
         if self.suspended.is_some_and(|suspension| heard.is_some_and(|heard| heard > suspension.number)) {
             self.resume(cluster, fx, now, &format!("{} is in the same cluster state", heartbeat.from));
         }
@@ -134,14 +140,14 @@ impl Lease {
             "This node was frozen for {} ms: it starts nothing until it has heard from the cluster.",
             gap.as_millis()
         );
-        fx.events.record_cause(now, Severity::Warning, PAUSED, cluster.local.clone(), text);
+        fx.events.record_cause(now, Severity::Warning, PAUSED, cluster.local().clone(), text);
         self.suspend(cluster, fx, now);
-        cluster.next_keepalive_at = now;
+        cluster.schedule_keepalive(now);
     }
 
     /// From now on nothing is started, repaired or announced before the current epoch was heard, or deadtime has passed.
     pub(super) fn suspend(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp) {
-        let number = cluster.members.next_message(now);
+        let number = cluster.members_mut().next_message(now);
         self.suspended = Some(Suspension { since: now, number });
         fx.beat_now = true;
     }
@@ -149,6 +155,21 @@ impl Lease {
     /// The longest that the other side can have gone on without us: since it was last known to be with us, and as long as
     /// this run lasts if it never was.
     pub(crate) fn split_bound(&self, cluster: &Cluster, now: Timestamp) -> Duration {
-        now.since(self.last_together.unwrap_or(cluster.members.started_at()))
+        now.since(self.last_together.unwrap_or(cluster.members().started_at()))
+    }
+
+    /// Records that this node's cluster state is current. Nothing else sets that after the start.
+    pub(crate) fn set_confirmed(&mut self) {
+        self.confirmed = true;
+    }
+
+    /// Records that this node has given up its epoch.
+    pub(crate) fn revoke_confirmation(&mut self, now: Timestamp) {
+        (self.confirmed, self.news_at) = (false, now);
+    }
+
+    /// Records a change among the peers, after which heartbeats request an immediate answer.
+    pub(crate) fn note_peer_change(&mut self, now: Timestamp) {
+        self.news_at = now;
     }
 }

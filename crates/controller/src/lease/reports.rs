@@ -15,12 +15,12 @@ impl Lease {
     /// Says to the DC that this node keeps things only by its lease, once for each epoch and run until the record shows
     /// it (R-LEASE-4).
     pub(crate) fn leased_entry(&self, cluster: &Cluster) -> Option<Entry> {
-        let record = cluster.ledger.record().filter(|record| record.has_leases() && self.confirmed)?;
-        let node = record.nodes.get(&cluster.local)?;
-        let due = !node.leased && node.incarnation == cluster.incarnation && node.member == MemberState::Admitted;
-        (due && !cluster.adoptions.is_joining()).then(|| Entry::Leased {
-            node: cluster.local.clone(),
-            incarnation: cluster.incarnation,
+        let record = cluster.ledger().record().filter(|record| record.has_leases() && self.confirmed)?;
+        let node = record.nodes.get(cluster.local())?;
+        let due = !node.leased && node.incarnation == cluster.incarnation() && node.member == MemberState::Admitted;
+        (due && !cluster.adoptions().is_joining()).then(|| Entry::Leased {
+            node: cluster.local().clone(),
+            incarnation: cluster.incarnation(),
             epoch: record.epoch.clone(),
         })
     }
@@ -28,24 +28,24 @@ impl Lease {
     /// Says to the DC what resets this machine when it cannot stop in time, or that nothing does any more, until the record
     /// shows it (R-LEASE-7, R-TAKE-2).
     pub(crate) fn watched_entry(&self, cluster: &Cluster) -> Option<Entry> {
-        let record = cluster.ledger.record().filter(|record| record.wire_version >= WATCHED_FROM)?;
-        let node = record.nodes.get(&cluster.local)?;
+        let record = cluster.ledger().record().filter(|record| record.wire_version >= WATCHED_FROM)?;
+        let node = record.nodes.get(cluster.local())?;
         let timeout_ms = self.watchdog.outlives_the_kernel();
         // Only the device takes it back: what this node has lost, or does not know yet, disarms nothing.
-        let matters = record.has_leases() || cluster.config.cluster.tiebreaker_disk.is_some();
+        let matters = record.has_leases() || cluster.config().cluster.tiebreaker_disk.is_some();
         let leases = matters && self.confirmed && node.member == MemberState::Admitted;
         let due = node.watchdog_ms != timeout_ms
-            && node.incarnation == cluster.incarnation
+            && node.incarnation == cluster.incarnation()
             && (timeout_ms.is_none() || leases);
-        due.then(|| Entry::Watched { node: cluster.local.clone(), incarnation: cluster.incarnation, timeout_ms })
+        due.then(|| Entry::Watched { node: cluster.local().clone(), incarnation: cluster.incarnation(), timeout_ms })
     }
 
     /// Before anything is confirmed, what was found running is neither ended nor extended: the gate decides. Where leases
     /// bind, only for as long as it takes to hear the others.
     pub(crate) fn is_undecided(&self, cluster: &Cluster, now: Timestamp) -> bool {
         let leases = cluster.has_leases();
-        let listens = !leases || now < cluster.members.started_at() + cluster.config.cluster.timing.deadtime;
-        !self.confirmed && !cluster.ledger.has_no_epoch() && !self.is_isolated() && listens
+        let listens = !leases || now < cluster.members().started_at() + cluster.config().cluster.timing.deadtime;
+        !self.confirmed && !cluster.ledger().has_no_epoch() && !self.is_isolated() && listens
     }
 
     /// Whoever goes on without this node must know by then what resets it (R-TAKE-2): said at once, and repeated with the
@@ -53,13 +53,13 @@ impl Lease {
     fn report_watchdog(&self, cluster: &mut Cluster, agreement: &mut Agreement, resources: &mut Resources) -> bool {
         let Some(entry) = self.watched_entry(cluster) else { return false };
         let Entry::Watched { timeout_ms, .. } = &entry else { return false };
-        let record = cluster.ledger.record();
-        let admission = record.and_then(|record| record.nodes.get(&cluster.local)).map(|node| node.admission);
+        let record = cluster.ledger().record();
+        let admission = record.and_then(|record| record.nodes.get(cluster.local())).map(|node| node.admission);
         let said = record.map(|record| record.epoch.clone()).zip(admission);
         let said = said.map(|(epoch, admission)| (epoch, admission, *timeout_ms));
-        let is_news = resources.watched_said != said && agreement.submit(cluster, vec![entry]);
+        let is_news = resources.watched_said() != said.as_ref() && agreement.submit(cluster, vec![entry]);
         if is_news {
-            resources.watched_said = said;
+            resources.note_watchdog_report(said);
         }
         is_news
     }
@@ -72,29 +72,25 @@ impl Lease {
         resources: &mut Resources,
         now: Timestamp,
     ) {
-        let dc = if cluster.ledger.is_learner() { cluster.known_dc() } else { cluster.ledger.dc() };
-        if dc != resources.last_dc {
-            resources.resend_at = now;
-            resources.last_dc = dc;
-        }
-        if let Some(entry) =
-            self.leased_entry(cluster).filter(|_| resources.leased_said.as_ref() != cluster.ledger.epoch())
+        let dc = if cluster.ledger().is_learner() { cluster.known_dc() } else { cluster.ledger().dc() };
+        resources.follow_dc(now, dc);
+        if let Some(entry) = self.leased_entry(cluster).filter(|_| resources.leased_said() != cluster.ledger().epoch())
             && agreement.submit(cluster, vec![entry])
         {
-            resources.leased_said = cluster.ledger.epoch().cloned();
+            resources.note_lease_report(cluster.ledger().epoch().cloned());
         }
         let just_said = self.report_watchdog(cluster, agreement, resources);
-        if now < resources.resend_at || cluster.ledger.record().is_none() {
+        if now < resources.resend_at() || cluster.ledger().record().is_none() {
             return;
         }
-        resources.resend_at = now + agreement.repeat_to_dc_after(cluster, RESEND);
+        resources.schedule_resend(now + agreement.repeat_to_dc_after(cluster, RESEND));
         let mut entries: Vec<Entry> =
-            resources.executor.unconfirmed_reports().map(|report| cluster.as_entry(report)).collect();
+            resources.executor().unconfirmed_reports().map(|report| cluster.as_entry(report)).collect();
         // What the DC itself has under way already needs no second entry.
-        let node = cluster.record_with_pending().and_then(|record| record.nodes.get(&cluster.local));
+        let node = cluster.record_with_pending().and_then(|record| record.nodes.get(cluster.local()));
         let probed = node.is_some_and(|node| node.probed);
-        if resources.executor.probes_reported() && !probed {
-            entries.push(Entry::Probed { node: cluster.local.clone(), incarnation: cluster.incarnation });
+        if resources.executor().probes_reported() && !probed {
+            entries.push(Entry::Probed { node: cluster.local().clone(), incarnation: cluster.incarnation() });
         }
         entries.extend(self.leased_entry(cluster));
         entries.extend(self.watched_entry(cluster).filter(|_| !just_said));

@@ -104,8 +104,8 @@ impl SelfReset {
     }
 
     pub(crate) fn self_fence_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
-        let budget = hearth_config::self_fence_budget(&cluster.config)?;
-        self.deadline(cluster.last_wake_at, budget)
+        let budget = hearth_config::self_fence_budget(cluster.config())?;
+        self.deadline(cluster.last_wake_at(), budget)
     }
 
     /// Whether this machine could be reset; or that it was not.
@@ -117,7 +117,7 @@ impl SelfReset {
         able: Result<(), String>,
     ) {
         let told = self.able.as_ref() == Some(&able);
-        if let Some(budget) = hearth_config::self_fence_budget(&cluster.config).filter(|_| !told) {
+        if let Some(budget) = hearth_config::self_fence_budget(cluster.config()).filter(|_| !told) {
             let (severity, name, text) = match &able {
                 Ok(()) => {
                     let text = format!(
@@ -130,7 +130,7 @@ impl SelfReset {
                     (Severity::Error, "self-fence-failed", text)
                 }
             };
-            fx.events.note(now, severity, name, cluster.local.clone(), text);
+            fx.events.note(now, severity, name, cluster.local().clone(), text);
         }
         self.able = Some(able);
     }
@@ -145,12 +145,12 @@ impl Lease {
         fx: &mut Effects,
         now: Timestamp,
     ) -> Option<Output> {
-        let Some(budget) = hearth_config::self_fence_budget(&cluster.config) else {
+        let Some(budget) = hearth_config::self_fence_budget(cluster.config()) else {
             fx.volatile_dirty |= self.self_reset.left != Left::default();
             self.self_reset = SelfReset::new(Left::default(), self.self_reset.begun_at);
             return None;
         };
-        if cluster.shutdown.as_ref().is_some_and(|shutdown| shutdown.halted) {
+        if cluster.shutdown().is_some_and(|shutdown| shutdown.halted) {
             return None;
         }
         let before = self.self_reset.left;
@@ -160,7 +160,7 @@ impl Lease {
         self.self_reset.left.armed |= active && !overdue && self.self_reset.is_able();
         let facts = Facts {
             overdue,
-            stopping: !self.watchdog.lost().is_empty() || resources.told_rights.is_some_and(|rights| !rights.keep),
+            stopping: !self.watchdog.lost().is_empty() || resources.told_rights().is_some_and(|rights| !rights.keep),
             known: self.self_reset.left.since.is_some() && resources.everything_held_is_known(),
         };
         let step = self.self_reset.step(now, facts, budget);
@@ -174,13 +174,13 @@ impl Lease {
                      unless it stops.",
                     what()
                 );
-                fx.events.record_cause(now, Severity::Warning, "self-fence-begun", cluster.local.clone(), text);
+                fx.events.record_cause(now, Severity::Warning, "self-fence-begun", cluster.local().clone(), text);
                 None
             }
             Step::End { since } => {
                 let millis = now.since(since).as_millis();
                 let text = format!("This node does not reset itself: its resources have stopped after {millis} ms.");
-                fx.events.record_cause(now, Severity::Info, "self-fence-over", cluster.local.clone(), text);
+                fx.events.record_cause(now, Severity::Info, "self-fence-over", cluster.local().clone(), text);
                 None
             }
             Step::Reset => {
@@ -188,7 +188,7 @@ impl Lease {
                 let text = format!(
                     "{what} did not stop within {budget:?}, and this node may no longer run it: this node resets itself."
                 );
-                fx.events.record_cause(now, Severity::Error, "self-fenced", cluster.local.clone(), text);
+                fx.events.record_cause(now, Severity::Error, "self-fenced", cluster.local().clone(), text);
                 Some(Output::ResetSelf { what })
             }
         }
@@ -197,12 +197,12 @@ impl Lease {
     /// What is here and not this node's to keep.
     fn overdue(&self, resources: &Resources, now: Timestamp) -> BTreeSet<ResourceId> {
         let lost = self.watchdog.lost();
-        if self.term.holds(now) { lost.clone() } else { &resources.executor.held() | lost }
+        if self.term.holds(now) { lost.clone() } else { &resources.executor().held() | lost }
     }
 
     /// For people; none: there is nothing to say.
     pub(crate) fn self_fence_note(&self, cluster: &Cluster, resources: &Resources, now: Timestamp) -> Option<String> {
-        let budget = hearth_config::self_fence_budget(&cluster.config)?;
+        let budget = hearth_config::self_fence_budget(cluster.config())?;
         if let Some(Err(why)) = &self.self_reset.able {
             return Some(format!("`self_fence` resets nothing: {why}."));
         }

@@ -127,12 +127,12 @@ impl Lease {
     /// or a machine whose files are wrong would reset itself again and again.
     pub(crate) fn pet_watchdog(&mut self, cluster: &Cluster, resources: &Resources, fx: &mut Effects, now: Timestamp) {
         let Some(device) = self.watchdog.device.clone() else { return };
-        let halted = cluster.shutdown.as_ref().is_some_and(|shutdown| shutdown.halted);
-        let active = self.confirmed && cluster.status_word() == NodeStatus::Active && !cluster.adoptions.is_joining();
+        let halted = cluster.shutdown().is_some_and(|shutdown| shutdown.halted);
+        let active = self.confirmed && cluster.status_word() == NodeStatus::Active && !cluster.adoptions().is_joining();
         if halted || !(self.watchdog.ordered || active) {
             return;
         }
-        let timing = cluster.config.cluster.timing;
+        let timing = cluster.config().cluster.timing;
         let may = self
             .may_pet(cluster, resources, fx, now)
             .or_else(|| self.may_pet_undecided(cluster, now))
@@ -143,9 +143,9 @@ impl Lease {
         }
         if !std::mem::replace(&mut self.watchdog.ordered, true) {
             fx.volatile_dirty = true;
-            self.watchdog.noted_by = cluster.ticket;
+            self.watchdog.noted_by = cluster.ticket();
         }
-        if cluster.durable_ticket < self.watchdog.noted_by && cluster.disk_failed.is_none() {
+        if cluster.durable_ticket() < self.watchdog.noted_by && cluster.disk_failed().is_none() {
             return;
         }
         self.tell_of_pets(cluster, resources, fx, now, may.is_some());
@@ -167,16 +167,16 @@ impl Lease {
         // other machine runs that, or both would go on with one disk until the agent's timeout.
         let owes = !self.watchdog.lost.is_empty();
         // No other node can be waiting for the reset of an adopting node that has never had a lease.
-        let holding = owes || (resources.executor.holds_anything() && !cluster.adoptions.is_joining());
+        let holding = owes || (resources.executor().holds_anything() && !cluster.adoptions().is_joining());
         let keep = if owes { LeaseTerm::No } else { self.term };
-        may_pet(now, keep, holding, cluster.config.cluster.timing.lease())
+        may_pet(now, keep, holding, cluster.config().cluster.timing.lease())
     }
 
     /// Until when a restarted daemon may pet the watchdog that does not know yet whose its resources are: where nobody counts on
     /// the reset, it would only take down what this node owns.
     fn may_pet_undecided(&self, cluster: &Cluster, now: Timestamp) -> Option<Timestamp> {
         let keep = if self.watchdog.lost.is_empty() { self.keep_undecided(cluster, now) } else { LeaseTerm::No };
-        may_pet(now, keep, true, cluster.config.cluster.timing.lease())
+        may_pet(now, keep, true, cluster.config().cluster.timing.lease())
     }
 
     /// What of the lost has stopped. A daemon that has just started does not know yet what the one before left running, until
@@ -185,16 +185,17 @@ impl Lease {
         if self.watchdog.lost.is_empty() {
             return;
         }
-        let (held, before) = (resources.executor.held(), self.watchdog.lost.len());
-        let stopped =
-            |lost: &ResourceId| resources.probes_done || resources.executor.local_state(lost) == LocalState::Stopped;
+        let (held, before) = (resources.executor().held(), self.watchdog.lost.len());
+        let stopped = |lost: &ResourceId| {
+            resources.probes_done() || resources.executor().local_state(lost) == LocalState::Stopped
+        };
         self.watchdog.lost.retain(|lost| held.contains(lost) || !stopped(lost));
         fx.volatile_dirty |= self.watchdog.lost.len() != before;
     }
 
     /// Closes it in the end of an orderly stop. Where something could not be stopped it stays, and resets the machine.
     pub(crate) fn close_watchdog(&mut self, resources: &Resources, fx: &mut Effects) {
-        if self.watchdog.ordered && !resources.executor.holds_anything() {
+        if self.watchdog.ordered && !resources.executor().holds_anything() {
             self.watchdog.ordered = false;
             fx.volatile_dirty = true;
             fx.out.push(Output::CloseWatchdog);
@@ -220,7 +221,7 @@ impl Lease {
             }
             None => {
                 self.watchdog.left_since = Some(now);
-                let held = &resources.executor.held() | &self.watchdog.lost;
+                let held = &resources.executor().held() | &self.watchdog.lost;
                 let held: Vec<String> = held.iter().map(ToString::to_string).collect();
                 let text = if self.fence_slot.is_poisoned() {
                     format!("The watchdog is no longer pinged: it resets this node within {timeout:?}.")
@@ -234,7 +235,7 @@ impl Lease {
                 (Severity::Error, "watchdog-left", text)
             }
         };
-        fx.events.record_cause(now, severity, name, cluster.local.clone(), text);
+        fx.events.record_cause(now, severity, name, cluster.local().clone(), text);
     }
 
     /// What became of arming it, or that it has failed.
@@ -256,7 +257,7 @@ impl Lease {
                     // R-LEASE-7
                     text.push_str(" It does not help if the kernel itself crashes.");
                 }
-                fx.events.note(now, Severity::Info, "watchdog-armed", cluster.local.clone(), text);
+                fx.events.note(now, Severity::Info, "watchdog-armed", cluster.local().clone(), text);
                 self.watchdog.trouble = None;
                 self.watchdog.armed = Some(armed);
             }
@@ -264,7 +265,7 @@ impl Lease {
                 self.watchdog.armed = None;
                 if self.watchdog.trouble.as_ref() != Some(&trouble) {
                     let text = format!("The watchdog is not armed: {trouble}. Nothing resets this node if it hangs.");
-                    fx.events.note(now, Severity::Error, "watchdog-failed", cluster.local.clone(), text);
+                    fx.events.note(now, Severity::Error, "watchdog-failed", cluster.local().clone(), text);
                     self.watchdog.trouble = Some(trouble);
                 }
             }

@@ -15,13 +15,13 @@ use hearth_types::{EpochName, NodeName, Timestamp};
 impl Node {
     /// Turns what the ledger has to say into outputs, in its order. True if the record changed.
     pub(super) fn drain_ledger(&mut self, now: Timestamp) -> bool {
-        let items = self.cluster.ledger.drain();
+        let items = self.cluster.ledger_mut().drain();
         self.carry_out(now, items)
     }
 
     /// Turns what the ledger has to say into outputs at the end of an input, with what nothing waits for.
     pub(super) fn settle_ledger(&mut self, now: Timestamp) {
-        let items = self.cluster.ledger.settle();
+        let items = self.cluster.ledger_mut().settle();
         self.carry_out(now, items);
     }
 
@@ -33,10 +33,8 @@ impl Node {
                 LedgerOut::Persist { state, lines, mark } => {
                     // What was said before stands before it.
                     self.agreement.poll_channels(&self.cluster, &mut self.fx, now);
-                    self.cluster.ticket += 1;
-                    self.cluster.rollback.will_reach(self.cluster.ticket, mark);
-                    self.cluster.writes(now, self.cluster.ticket);
-                    self.fx.out.push(Output::Persist { ticket: self.cluster.ticket, state, log: lines });
+                    let ticket = self.cluster.begin_write(now, mark);
+                    self.fx.out.push(Output::Persist { ticket, state, log: lines });
                 }
                 LedgerOut::Say { to, message } => {
                     self.agreement.send_to(&self.cluster, &to, &PeerMessage::Ledger(message))
@@ -45,7 +43,7 @@ impl Node {
                     changed = true;
                     first = first.or(Some(index));
                     // Only some entries are a change to people: the others leave its text, and so its time.
-                    let newest = self.cluster.ledger.record().and_then(|record| record.last_change.as_ref());
+                    let newest = self.cluster.ledger().record().and_then(|record| record.last_change.as_ref());
                     if newest.is_some_and(|change| change.index == index) {
                         self.requests.note_record_change(now, index);
                     }
@@ -64,8 +62,8 @@ impl Node {
         if changed {
             self.fx.record_changed = true;
             self.cluster.note_admissions();
-            if self.cluster.pending_record.is_some() && !self.cluster.ledger.has_undecided() {
-                self.cluster.pending_record = None;
+            if self.cluster.pending_record().is_some() && !self.cluster.ledger().has_undecided() {
+                self.cluster.forget_proposals();
             }
         }
         changed
@@ -75,54 +73,46 @@ impl Node {
     fn begin_epoch(&mut self, now: Timestamp, epoch: &EpochName, voters: &[NodeName]) {
         let names: Vec<&str> = voters.iter().map(NodeName::as_str).collect();
         let text = format!("Epoch {epoch} began; voters: {}.", names.join(", "));
-        self.fx.events.note(now, Severity::Info, "epoch-began", self.cluster.local.clone(), text);
-        self.epoch.epoch_began_at = now;
+        self.fx.events.note(now, Severity::Info, "epoch-began", self.cluster.local().clone(), text);
+        self.epoch.on_epoch_began(now, self.cluster.local(), voters);
         // No entry tells of the change that the epoch itself is.
-        if let Some(index) = self.cluster.ledger.record().and_then(Record::epoch_is_news) {
+        if let Some(index) = self.cluster.ledger().record().and_then(Record::epoch_is_news) {
             self.requests.note_record_change(now, index);
         }
-        if let Some(record) = self.cluster.ledger.record() {
+        if let Some(record) = self.cluster.ledger().record() {
             self.fx.alerts.facts.learn(record);
         }
-        self.epoch.joins.retain(|name, _| !voters.contains(name));
-        if voters.iter().any(|name| *name != self.cluster.local) {
-            self.epoch.overlap_to_tell = None;
-        }
-        self.cluster.pending_record = None;
-        self.resources.resend_at = now;
+        self.cluster.forget_proposals();
+        self.resources.schedule_resend(now);
         self.fx.beat_now = true;
         self.epoch.hand_over_to_all(&mut self.cluster, &self.resources, now);
-        self.cluster.forget_given_up();
-        self.cluster.ledger.set_mismatched_config(None);
-        self.cluster.rollback.forgot = None;
-        if voters.len() == 1 && voters[0] == self.cluster.local {
-            self.lease.confirmed = true;
-            self.cluster.ledger.set_heard_peer(false);
+        self.cluster.on_epoch_began();
+        if voters.len() == 1 && voters[0] == *self.cluster.local() {
+            self.lease.set_confirmed();
+            self.cluster.ledger_mut().set_heard_peer(false);
         }
     }
 
     /// Whoever leads, and should not, is replaced.
     pub(super) fn elect(&mut self, now: Timestamp) {
         let gone = self.cluster.is_many() && self.lease.leader_is_gone(&self.cluster, now);
-        let is_witness = self.cluster.config.resources.is_witness(&self.cluster.local);
+        let is_witness = self.cluster.config().resources.is_witness(self.cluster.local());
         let by_unstopped = !is_witness && is_led_by_unstopped(&self.cluster, &self.requests, &self.lease);
         self.agreement.elect(&mut self.cluster, now, gone, by_unstopped);
     }
 
     /// Everything that the DC owes the record at this moment.
     pub(super) fn update_record(&mut self, now: Timestamp) {
-        if !self.cluster.ledger.is_dc() || self.cluster.cannot_write() || !self.lease.confirmed {
-            self.cluster.pending_record = None;
+        if !self.cluster.ledger().is_dc() || self.cluster.cannot_write() || !self.lease.confirmed() {
+            self.cluster.forget_proposals();
             self.dc.forget_plans();
-            self.cluster.wire_versions.next_since = None;
+            self.cluster.postpone_wire_upgrade();
             return;
         }
-        if self.cluster.pending_record.is_none() {
-            self.cluster.pending_record = self.cluster.ledger.record().cloned();
-        }
-        if self.cluster.ledger.is_stuck() {
+        self.cluster.begin_proposals();
+        if self.cluster.ledger().is_stuck() {
             // What is proposed now could not be decided: it is proposed when it can.
-            self.cluster.wire_versions.next_since = None;
+            self.cluster.postpone_wire_upgrade();
             return;
         }
         propose_configuration(&mut self.cluster, &mut self.fx, now);

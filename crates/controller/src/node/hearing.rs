@@ -37,7 +37,7 @@ impl Node {
     ) -> bool {
         let source = self.cluster.take_source(&heartbeat.from);
         let Some(link) = self.cluster.canonical(link) else { return false };
-        let peer = self.cluster.members.peer(&heartbeat.from);
+        let peer = self.cluster.members().peer(&heartbeat.from);
         let (is_listed, known) = (peer.is_some(), peer.and_then(|peer| peer.incarnation));
         let newest = peer.map(|peer| peer.newest);
         let first_copy = newest.is_some_and(|newest| heartbeat.number > newest);
@@ -51,7 +51,7 @@ impl Node {
             self.idle.end();
         }
         let mut changes = Vec::new();
-        let fresh = self.cluster.members.heard(now, received_at.min(now), link, heartbeat, &mut changes);
+        let fresh = self.cluster.members_mut().heard(now, received_at.min(now), link, heartbeat, &mut changes);
         let mut news = !changes.is_empty();
         self.agreement.note_changes(&mut self.cluster, &mut self.fx, now, changes);
         if !fresh {
@@ -64,12 +64,10 @@ impl Node {
             // A repetition, or what we sent ourselves: nothing else follows.
             return news || self.fx.beat_now;
         }
-        if let Some(address) = source.filter(|_| self.cluster.is_direct(link))
-            && self.cluster.connectivity.member_speaks_from(now, &heartbeat.from, address)
-        {
-            self.cluster.ledger.set_node_addresses(self.cluster.connectivity.node_addresses());
+        if let Some(address) = source.filter(|_| self.cluster.is_direct(link)) {
+            self.cluster.note_node_address(now, &heartbeat.from, address);
         }
-        if known != Some(heartbeat.incarnation) || !self.agreement.channels.contains_key(&heartbeat.from) {
+        if known != Some(heartbeat.incarnation) || !self.agreement.channels().contains_key(&heartbeat.from) {
             self.agreement.open_channel(&self.cluster, &heartbeat.from, heartbeat.incarnation);
             self.agreement.send_foreign_report(&self.cluster, &heartbeat.from);
             self.agreement.send_adoption_report(&self.cluster, &heartbeat.from);
@@ -78,7 +76,7 @@ impl Node {
             news = true;
         }
         if news {
-            self.lease.news_at = now;
+            self.lease.note_peer_change(now);
         }
         if !first_copy && known == Some(heartbeat.incarnation) {
             return news;
@@ -90,36 +88,10 @@ impl Node {
             self.fx.beat_now = true;
         }
         if let Some(epoch) = &heartbeat.epoch {
-            self.cluster.ledger.saw_number(epoch.number);
+            self.cluster.ledger_mut().saw_number(epoch.number);
         }
-        let relation = self.cluster.ledger.relation(heartbeat.epoch.as_ref(), &heartbeat.lineage);
-        match relation {
-            Relation::Same => self.epoch.meet_same(
-                &mut self.cluster,
-                &mut self.agreement,
-                &self.resources,
-                &mut self.fx,
-                now,
-                heartbeat,
-            ),
-            Relation::Ahead => self.epoch.meet_ahead(
-                &mut self.cluster,
-                &mut self.resources,
-                &mut self.lease,
-                &mut self.fx,
-                now,
-                heartbeat,
-            ),
-            Relation::Behind => self.epoch.meet_behind(&mut self.cluster, now, heartbeat),
-            Relation::Rival => self.epoch.meet_rival(
-                &mut self.cluster,
-                &mut self.resources,
-                &mut self.lease,
-                &mut self.fx,
-                now,
-                heartbeat,
-            ),
-        }
+        let relation = self.cluster.ledger().relation(heartbeat.epoch.as_ref(), &heartbeat.lineage);
+        self.meet_epoch(now, heartbeat, relation);
         if let Some(what) = self.cluster.heed_marks(heartbeat) {
             self.come_back_as_another(now, &what);
         }
@@ -134,16 +106,27 @@ impl Node {
         news || !settled || self.fx.beat_now || self.fx.record_changed || !said_before()
     }
 
+    /// Reacts to the epoch in a peer's heartbeat.
+    fn meet_epoch(&mut self, now: Timestamp, heartbeat: &Heartbeat, relation: Relation) {
+        let Node { cluster, agreement, resources, lease, epoch, fx, .. } = self;
+        match relation {
+            Relation::Same => epoch.meet_same(cluster, agreement, resources, fx, now, heartbeat),
+            Relation::Ahead => epoch.meet_ahead(cluster, resources, lease, fx, now, heartbeat),
+            Relation::Behind => epoch.meet_behind(cluster, now, heartbeat),
+            Relation::Rival => epoch.meet_rival(cluster, resources, lease, fx, now, heartbeat),
+        }
+    }
+
     /// True if something may follow from it: not from what only acknowledges, came before over another link, or asks and
     /// answers at an election tick without electing anybody.
     fn take_segment(&mut self, now: Timestamp, segment: &Segment) -> bool {
         let Some(received) = self.agreement.receive(&mut self.cluster, now, segment) else { return false };
         let (mut news, from) = (received.opened || received.broken.is_some(), &segment.from);
         if received.opened {
-            if self.resources.last_dc.as_ref() == Some(from) {
-                self.resources.resend_at = now;
+            if self.resources.last_dc() == Some(from) {
+                self.resources.schedule_resend(now);
             }
-            self.resources.attributes.share_private(&self.cluster, &mut self.agreement, from);
+            self.resources.attributes().share_private(&self.cluster, &mut self.agreement, from);
             self.agreement.send_foreign_report(&self.cluster, from);
             self.agreement.send_adoption_report(&self.cluster, from);
         }
@@ -151,10 +134,11 @@ impl Node {
             // A peer that holds the key and says nonsense is a bug or a version that we do not speak: dropped.
             if let Some(message) = PeerMessage::read(&bytes) {
                 news |= !matches!(&message, PeerMessage::Ledger(message) if message.is_ballot());
-                let leads = (!news).then(|| (self.cluster.ledger.leader(), self.cluster.ledger.dc()));
+                let leads = (!news).then(|| (self.cluster.ledger().leader(), self.cluster.ledger().dc()));
                 self.take_message(now, from, message);
                 news |= self.drain_ledger(now);
-                news |= leads.is_some_and(|before| before != (self.cluster.ledger.leader(), self.cluster.ledger.dc()));
+                news |=
+                    leads.is_some_and(|before| before != (self.cluster.ledger().leader(), self.cluster.ledger().dc()));
             }
         }
         if !news {
@@ -178,16 +162,16 @@ impl Node {
                 }
                 LedgerMessage::Rival { own, echo } => self.epoch.take_rival(from, own, echo),
                 LedgerMessage::Found(_)
-                    if self.cluster.ledger.has_no_epoch() && !self.epoch.may_consent(&self.cluster) => {}
+                    if self.cluster.ledger().has_no_epoch() && !self.epoch.may_consent(&self.cluster) => {}
                 message => {
                     if matches!(&message, LedgerMessage::Offer { record } if self.cluster.is_superseded_by(record)) {
                         self.come_back_as_another(now, "from before this node was let in anew");
                     }
-                    self.cluster.ledger.handle(from, message);
+                    self.cluster.ledger_mut().handle(from, message);
                 }
             },
             PeerMessage::Propose(entries) => {
-                if self.cluster.ledger.is_dc()
+                if self.cluster.ledger().is_dc()
                     && self.cluster.record().is_some_and(|record| record.nodes.contains_key(from))
                 {
                     for entry in entries {
@@ -195,12 +179,12 @@ impl Node {
                     }
                 }
             }
-            PeerMessage::Private(all) => self.resources.attributes.take_private(from, all),
+            PeerMessage::Private(all) => self.resources.attributes_mut().take_private(from, all),
             PeerMessage::ForeignAddresses(addresses) => self.cluster.store_foreign_report(from, addresses),
             PeerMessage::Adopting(is_adopting) => self.cluster.store_adoption_report(from, is_adopting),
-            PeerMessage::Notice(notice) => self.resources.notices.take_notice(now, from, *notice),
+            PeerMessage::Notice(notice) => self.resources.notices_mut().take_notice(now, from, *notice),
             PeerMessage::NoticeHeard { run, number, known } => {
-                self.resources.notices.take_answer(&self.cluster, from, (run, number), known);
+                self.resources.notices_mut().take_answer(&self.cluster, from, (run, number), known);
             }
             PeerMessage::Relay { origin, message } => {
                 if let Some(message) = self.agreement.relay(&self.cluster, from, &origin, *message) {
@@ -212,12 +196,12 @@ impl Node {
                 self.cluster.begin_shutdown(&mut self.fx, now, by, None);
             }
             PeerMessage::List(asked) => self.node_changes.take_asked(&self.cluster, &mut self.agreement, from, asked),
-            PeerMessage::ListSaid { run, number, commit, said } if run == self.cluster.incarnation => {
+            PeerMessage::ListSaid { run, number, commit, said } if run == self.cluster.incarnation() => {
                 self.node_changes.take_list_said(from, number, commit, said);
             }
             PeerMessage::ListSaid { .. } => {}
             PeerMessage::WantsToLeave => {
-                if self.cluster.leaving.insert(from.clone()) {
+                if self.cluster.set_leaving(from, true) {
                     let runs = self.cluster.record().is_some_and(|record| record.active_on(from).next().is_some());
                     let first = if runs { ": its groups move away first" } else { "" };
                     let text = format!("{from} is shutting down{first}.");
@@ -234,23 +218,20 @@ impl Node {
             "The state on this node's disk is {what}: was a snapshot or a backup put back? It decides nothing by it, stops \
              what it runs, and comes back as a new member."
         );
-        self.fx.events.record_cause(now, Severity::Error, "state-rolled-back", self.cluster.local.clone(), text);
+        self.fx.events.record_cause(now, Severity::Error, "state-rolled-back", self.cluster.local().clone(), text);
         // What waits in the channels was said under the old identity.
-        self.agreement.channels.values_mut().for_each(|channel| channel.reset());
-        if !self.cluster.ledger.has_no_epoch() {
+        self.agreement.reset_channels();
+        if !self.cluster.ledger().has_no_epoch() {
             self.epoch.stop_by_own_record(&mut self.cluster, &mut self.resources, &mut self.lease, &mut self.fx, now);
         }
-        self.cluster.ledger.take_new_identity();
-        self.cluster.rollback.named_at = self.cluster.members.next_message(now);
-        let forgot = "its disk was restored from an older copy, so it must rejoin as a new member";
-        self.cluster.rollback.forgot = Some(forgot.to_owned());
+        self.cluster.replace_identity(now);
         self.fx.beat_now = true;
     }
 
     /// Another machine answers for an address. If it was taken here a moment ago, because nobody did, it goes: who has it was
     /// not asked (R-TAKE-6). An answer that may come from the peer is a sign of life (R-MEM-6).
     pub(super) fn heed_answer(&mut self, now: Timestamp, resource: &ResourceId, hardware: &str) {
-        if self.cluster.connectivity.wire.has_just_taken(now, resource)
+        if self.cluster.connectivity().wire.has_just_taken(now, resource)
             && self.lease.held_addresses(&self.resources).contains(resource)
         {
             let text =
@@ -264,11 +245,11 @@ impl Node {
         // interface.
         let is_flagged = || self.cluster.record().is_some_and(|record| record.flag(resource, &peer).is_some());
         let may_be_peer =
-            !self.lease.confirmed || (self.cluster.connectivity.wire.is_of(&peer, hardware) && is_flagged());
+            !self.lease.confirmed() || (self.cluster.connectivity().wire.is_of(&peer, hardware) && is_flagged());
         if may_be_peer && self.fencing.fencing_confirmation(&self.cluster, &peer).is_none() {
             // Its gate lets only a daemon that runs answer for longer than a lease.
             let silence = self.cluster.silence();
-            self.cluster.members.serves(now, &peer, silence);
+            self.cluster.members_mut().serves(now, &peer, silence);
         }
     }
 }

@@ -9,7 +9,6 @@ use crate::admin::change_nodes::NodeChanges;
 use crate::admin::rewrite::Rewriting;
 use crate::admin::shutdown::shutdown_deadline;
 use crate::agreement::Agreement;
-use crate::agreement::election::ledger_period;
 use crate::alerts::{send_alerts, take_alert};
 use crate::cluster::Cluster;
 use crate::dc::Dc;
@@ -76,7 +75,7 @@ impl Node {
     pub(crate) fn handle(&mut self, now: Timestamp, mut input: Input) {
         if let Input::Pulsed(pulsed) = &input {
             // Only bookkeeping: what is due by now is judged with the next input.
-            let mut clock = self.cluster.last_wake_at;
+            let mut clock = self.cluster.last_wake_at();
             for step in &pulsed.steps {
                 let Some((at, link, message)) = self.lease.replay_step(&mut self.cluster, *step) else { continue };
                 clock = clock.max(at);
@@ -125,19 +124,19 @@ impl Node {
 
     /// Judges the gap since the last wake-up before anything else is looked at (R-MEM-5).
     fn wake(&mut self, now: Timestamp) {
-        let gap = now.since(self.cluster.last_wake_at);
-        let expected = self.cluster.next_keepalive_at;
-        if self.cluster.last_wake_at > Timestamp::ZERO {
+        let gap = now.since(self.cluster.last_wake_at());
+        let expected = self.cluster.next_keepalive_at();
+        if self.cluster.last_wake_at() > Timestamp::ZERO {
             let late = now.since(expected);
-            if late > self.cluster.config.cluster.timing.keepalive / 2 {
+            if late > self.cluster.config().cluster.timing.keepalive / 2 {
                 self.idle.end();
-                self.cluster.members.paused(now, gap);
+                self.cluster.members_mut().paused(now, gap);
             }
-            if gap > self.cluster.config.cluster.timing.lease() {
+            if gap > self.cluster.config().cluster.timing.lease() {
                 self.lease.paused(&mut self.cluster, &mut self.fx, now, gap);
             }
         }
-        self.cluster.last_wake_at = now;
+        self.cluster.wake(now);
     }
 
     fn take(&mut self, now: Timestamp, input: Input) {
@@ -162,8 +161,8 @@ impl Node {
             }
             Input::ProcessEnded { resource } => self.tell(now, ExecutorInput::ProcessEnded { resource }),
             Input::PingAnswered { target, sent_at, from } => {
-                let lease = self.cluster.config.cluster.timing.lease();
-                self.cluster.connectivity.ping_answered(now, (&target, from), sent_at, lease);
+                let lease = self.cluster.config().cluster.timing.lease();
+                self.cluster.connectivity_mut().ping_answered(now, (&target, from), sent_at, lease);
             }
             Input::OpFinished(result) => self.tell(now, ExecutorInput::OpFinished(result)),
             Input::FenceFinished { id, result, took } => {
@@ -171,8 +170,8 @@ impl Node {
                     self.fencing.take_fence(&self.cluster, &mut self.fx, now, id, result, took);
                 }
             }
-            Input::FenceTimeouts(advised) => self.cluster.config.cluster.fencing.advised = advised,
-            Input::WallClock { boot_ms } => self.cluster.boot_wall_ms = Some(boot_ms),
+            Input::FenceTimeouts(advised) => self.cluster.set_advised_timeouts(advised),
+            Input::WallClock { boot_ms } => self.cluster.set_boot_time(boot_ms),
             Input::AlertFinished { id, result, took } => take_alert(&mut self.fx, now, id, result, took),
             Input::WireAnswered { resource, hardware } => {
                 self.heed_answer(now, &resource, &hardware);
@@ -180,14 +179,14 @@ impl Node {
             }
             Input::WireTrouble { resource, trouble } => self.epoch.trouble(&resource, trouble),
             Input::PeerAnswered { node, hardware } => {
-                self.cluster.connectivity.wire.peer_answered(now, &node, hardware);
+                self.cluster.connectivity_mut().wire.peer_answered(now, &node, hardware);
                 self.epoch.peer_answered(now, &node);
             }
             Input::Listening(listens) => self.cluster.take_listening(&mut self.fx, now, listens),
             Input::PeerRefused { node, address, reason } => {
                 if self.cluster.take_peer_refused(&mut self.fx, now, node, address, reason) {
                     // It is asked there whether it is.
-                    self.epoch.probed_peers.clear();
+                    self.epoch.restart_peer_probes();
                 }
             }
             Input::AddressChanged { resource, change } => {
@@ -197,10 +196,12 @@ impl Node {
                 self.lease.take_gate(&self.cluster, &mut self.fx, now, whole, trouble)
             }
             Input::WatchdogSeen(seen) => self.lease.take_watchdog(&self.cluster, &mut self.fx, now, seen),
-            Input::SelfFenceSeen(able) => self.lease.self_reset.take_self_fence(&self.cluster, &mut self.fx, now, able),
-            Input::SlotSeen(seen) => self.lease.fence_slot.take_slot(&self.cluster, &mut self.fx, now, seen),
+            Input::SelfFenceSeen(able) => {
+                self.lease.self_reset_mut().take_self_fence(&self.cluster, &mut self.fx, now, able)
+            }
+            Input::SlotSeen(seen) => self.lease.fence_slot_mut().take_slot(&self.cluster, &mut self.fx, now, seen),
             Input::TiebreakerSeen(seen) => {
-                self.lease.disk_claim.take_tiebreaker(&self.cluster, &mut self.fx, now, seen)
+                self.lease.disk_claim_mut().take_tiebreaker(&self.cluster, &mut self.fx, now, seen)
             }
             Input::Persisted { ticket } => self.cluster.take_persisted(&mut self.fx, ticket),
             Input::PersistFailed { error, .. } => {
@@ -226,7 +227,7 @@ impl Node {
             Input::Repeated { of, number, sequence } => {
                 self.cluster.take_repeated(&mut self.fx, of, (number, sequence))
             }
-            Input::Rhythm { at } => self.cluster.next_keepalive_at = self.cluster.next_keepalive_at.min(at),
+            Input::Rhythm { at } => self.cluster.schedule_keepalive(self.cluster.next_keepalive_at().min(at)),
             Input::Shutdown { by } => self.cluster.begin_shutdown(&mut self.fx, now, by, None),
         }
     }
@@ -252,36 +253,34 @@ impl Node {
             self.decide(now);
         }
         self.say_all(now, rests);
-        self.idle.found = if rests { self.idle.found } else { is_at_rest(&self.view()) };
+        if !rests {
+            self.idle.set_found(is_at_rest(&self.view()));
+        }
     }
 
     /// A beat of which nothing follows but itself. True if the ledger's clock brought something: then all of it is judged.
     fn rest_on(&mut self, now: Timestamp) -> bool {
         self.renew_lease(now);
-        let leads = (self.cluster.ledger.leader(), self.cluster.ledger.dc());
-        if now >= self.agreement.next_ledger_at {
-            self.agreement.next_ledger_at = now + ledger_period(&self.cluster);
-            self.cluster.ledger.tick();
-            self.cluster.keep_marks();
-            if leads != (self.cluster.ledger.leader(), self.cluster.ledger.dc()) {
-                // An election is counted from this tick on.
-                self.elect(now);
-            }
+        let leads = (self.cluster.ledger().leader(), self.cluster.ledger().dc());
+        let has_ticked = self.agreement.tick_ledger(&mut self.cluster, now);
+        if has_ticked && leads != (self.cluster.ledger().leader(), self.cluster.ledger().dc()) {
+            // An election is counted from this tick on.
+            self.elect(now);
         }
         let moved = self.drain_ledger(now);
         if !moved && !self.fx.record_changed && keeps_its_rights(&self.view(), now) {
             self.run_executor(now);
         }
         let stirred = moved
-            || self.cluster.ledger.has_output()
-            || self.cluster.ledger.has_undecided()
-            || leads != (self.cluster.ledger.leader(), self.cluster.ledger.dc())
+            || self.cluster.ledger().has_output()
+            || self.cluster.ledger().has_undecided()
+            || leads != (self.cluster.ledger().leader(), self.cluster.ledger().dc())
             || !keeps_its_rights(&self.view(), now)
             || self.fx.record_changed
             || self.fx.beat_now
-            || self.resources.guard_dirty
-            || !self.resources.needs_wire.is_empty()
-            || self.resources.executor.unconfirmed_reports().next().is_some()
+            || self.resources.guard_dirty()
+            || !self.resources.needs_wire().is_empty()
+            || self.resources.executor().unconfirmed_reports().next().is_some()
             || self.fx.events.has_fresh();
         if !stirred {
             self.lease.report(&mut self.cluster, &mut self.agreement, &mut self.resources, now);
@@ -291,8 +290,8 @@ impl Node {
 
     /// What is known by `now`, and what this node may keep by that.
     fn judge(&mut self, now: Timestamp) {
-        self.cluster.judge_disk(&mut self.fx, now, self.epoch.epoch_began_at);
-        self.cluster.note_who_answers(now, self.lease.disk_claim.answers());
+        self.cluster.judge_disk(&mut self.fx, now, self.epoch.epoch_began_at());
+        self.cluster.note_who_answers(now, self.lease.disk_claim().answers());
         self.agreement.judge_members(&mut self.cluster, &mut self.fx, now);
         self.cluster.judge_wire_versions(&mut self.fx, now);
         self.cluster.judge_rollback(&mut self.fx, now);
@@ -304,8 +303,8 @@ impl Node {
         self.renew_lease(now);
         self.fencing.forget_wanted();
         self.fencing.earn_fencing_right(&self.cluster, &self.lease, &mut self.fx);
-        let confirmed = self.lease.confirmed;
-        self.cluster.judge_signs(now, self.epoch.peer_asked_since, |cluster, peer| {
+        let confirmed = self.lease.confirmed();
+        self.cluster.judge_signs(now, self.epoch.peer_asked_since(), |cluster, peer| {
             self.fencing.fencing_confirmation(cluster, peer).is_some()
         });
         let Node { cluster, agreement, requests, resources, lease, fencing, epoch, fx, .. } = self;
@@ -319,15 +318,12 @@ impl Node {
             self.drain_ledger(now);
         }
         self.epoch.explain_waiting(&self.cluster, now);
-        if self.lease.confirmed && !confirmed {
+        if self.lease.confirmed() && !confirmed {
             // What was found running is judged by the right that this node has now, not by the one that it had.
             self.renew_lease(now);
         }
         self.dc.spare_the_last(&mut self.cluster, &self.lease, &mut self.fx, now);
-        if now >= self.agreement.next_ledger_at {
-            self.agreement.next_ledger_at = now + ledger_period(&self.cluster);
-            self.cluster.ledger.tick();
-            self.cluster.keep_marks();
+        if self.agreement.tick_ledger(&mut self.cluster, now) {
             self.give_way(now);
             self.elect(now);
         } else if self.cluster.is_many() {
@@ -347,11 +343,11 @@ impl Node {
             }
             self.run_executor(now);
             self.lease.report(&mut self.cluster, &mut self.agreement, &mut self.resources, now);
-            self.resources.attributes.tell_attributes(&mut self.cluster, &mut self.agreement, now);
+            self.resources.attributes_mut().tell_attributes(&mut self.cluster, &mut self.agreement, now);
             self.update_record(now);
             self.answer_orders(now);
             self.fencing.answer_by_hand(&mut self.cluster, &mut self.agreement, &self.lease, &mut self.fx, now);
-            if !moved && !self.cluster.ledger.has_output() && !self.fx.record_changed {
+            if !moved && !self.cluster.ledger().has_output() && !self.fx.record_changed {
                 break;
             }
         }
@@ -362,7 +358,7 @@ impl Node {
 
     /// Everything that others are told, and what is asked of the machine.
     fn say_all(&mut self, now: Timestamp, rests: bool) {
-        if std::mem::take(&mut self.lease.opens) {
+        if self.lease.take_tick_request() {
             self.lease.tick_now();
             self.renew_lease(now);
         }
@@ -373,7 +369,7 @@ impl Node {
         self.lease.pet_watchdog(&self.cluster, &self.resources, &mut self.fx, now);
         let reset = self.lease.fence_itself(&self.cluster, &self.resources, &mut self.fx, now);
         self.lease.order_slot(&self.cluster, &mut self.fx, now);
-        let has_disk = self.cluster.config.cluster.tiebreaker_disk.is_some();
+        let has_disk = self.cluster.config().cluster.tiebreaker_disk.is_some();
         let other = self.cluster.peer().filter(|_| has_disk);
         let is_off = other.is_some_and(|other| self.fencing.is_void(&self.cluster, &other));
         self.lease.order_tiebreaker(&self.cluster, &self.resources, &mut self.fx, now, is_off);
@@ -383,14 +379,14 @@ impl Node {
         if self.fx.events.has_fresh() || self.fx.beat_now {
             self.idle.end();
         }
-        if !rests || !self.idle.found {
+        if !rests || !self.idle.found() {
             self.lease.guard(&self.cluster, &mut self.resources, &mut self.fx);
             self.epoch.ask_wire(&self.cluster, &self.resources, &self.lease, &mut self.fx, now);
             self.lease.announce(&self.resources, &mut self.fx, now);
         }
         self.agreement.poll_channels(&self.cluster, &mut self.fx, now);
-        self.lease.write_volatile(&self.cluster, &self.resources, &mut self.fx, self.fencing.right.noted());
-        if !rests || !self.idle.found {
+        self.lease.write_volatile(&self.cluster, &self.resources, &mut self.fx, self.fencing.right().noted());
+        if !rests || !self.idle.found() {
             self.fencing.order_fences(&self.cluster, &self.resources, &mut self.lease, &mut self.fx, now);
             send_alerts(&mut self.fx, &self.cluster, now, self.epoch.waits_for());
         }
@@ -403,42 +399,43 @@ impl Node {
     /// When time alone brings something next and why; and when that ends a rest.
     fn note_deadlines(&mut self) {
         let rest_ends = self.lease.right_ends_at().unwrap_or(Timestamp(u64::MAX));
-        let mut soonest = Soonest { next: (self.cluster.next_keepalive_at, TimerKind::Keepalive), rest_ends };
+        let mut soonest = Soonest { next: (self.cluster.next_keepalive_at(), TimerKind::Keepalive), rest_ends };
         let (silence, operation) =
-            (self.cluster.members.next_deadline(), self.resources.executor.next_deadline().map(|(at, _)| at));
-        let timing = &self.cluster.config.cluster.timing;
+            (self.cluster.members().next_deadline(), self.resources.executor().next_deadline().map(|(at, _)| at));
+        let timing = &self.cluster.config().cluster.timing;
         soonest.acts(self.lease.out_of_turn_at(&self.cluster, &self.agreement, &self.fx), TimerKind::Keepalive);
         soonest.acts(silence, TimerKind::Silence);
         let (grace, lease, deadping) = (timing.carrier_grace, timing.lease(), timing.deadping);
         soonest.judges(
-            self.cluster.connectivity.next_deadline(self.cluster.last_wake_at, grace, lease, deadping),
+            self.cluster.connectivity().next_deadline(self.cluster.last_wake_at(), grace, lease, deadping),
             TimerKind::Silence,
         );
         soonest.judges(self.dc.settled_at(&self.cluster), TimerKind::Silence);
-        soonest.judges(self.epoch.next_deadline(self.cluster.last_wake_at, self.cluster.silence()), TimerKind::Silence);
-        soonest.acts(self.lease.next_deadline(self.cluster.last_wake_at), TimerKind::Keepalive);
+        soonest
+            .judges(self.epoch.next_deadline(self.cluster.last_wake_at(), self.cluster.silence()), TimerKind::Silence);
+        soonest.acts(self.lease.next_deadline(self.cluster.last_wake_at()), TimerKind::Keepalive);
         soonest.acts(operation, TimerKind::Operation);
         soonest.judges(self.requests.next_deadline(), TimerKind::Operation);
-        soonest.judges(self.fencing.next_deadline(self.cluster.last_wake_at), TimerKind::Operation);
-        soonest.judges(self.fx.alerts.next_deadline(self.cluster.last_wake_at), TimerKind::Operation);
+        soonest.judges(self.fencing.next_deadline(self.cluster.last_wake_at()), TimerKind::Operation);
+        soonest.judges(self.fx.alerts.next_deadline(self.cluster.last_wake_at()), TimerKind::Operation);
         soonest.judges(self.node_changes.list_deadline(&self.cluster), TimerKind::Operation);
         soonest.judges(self.rewriting.rewrite_deadline(&self.cluster), TimerKind::Operation);
         soonest.judges(shutdown_deadline(&self.cluster), TimerKind::Operation);
-        soonest.judges(self.lease.self_reset.self_fence_deadline(&self.cluster), TimerKind::Operation);
+        soonest.judges(self.lease.self_reset().self_fence_deadline(&self.cluster), TimerKind::Operation);
         soonest.judges(self.cluster.disk_deadline(), TimerKind::Ledger);
         soonest.judges(self.dc.failure_deadline(&self.cluster), TimerKind::Operation);
-        soonest.judges(self.resources.attributes.attributes_due(&self.cluster), TimerKind::Ledger);
+        soonest.judges(self.resources.attributes().attributes_due(&self.cluster), TimerKind::Ledger);
         soonest.judges(self.cluster.wire_due(), TimerKind::Ledger);
         // While nothing is under way the ledger's clock runs along with the heartbeats.
-        let without_dc = !self.cluster.ledger.has_dc() && !self.cluster.ledger.is_learner();
-        let electing = self.cluster.is_many() && self.agreement.without_dc_since.is_some();
-        let under_way = self.cluster.ledger.has_undecided() || without_dc || electing;
-        soonest.judges(Some(self.agreement.next_ledger_at).filter(|_| under_way), TimerKind::Ledger);
-        for channel in self.agreement.channels.values() {
+        let without_dc = !self.cluster.ledger().has_dc() && !self.cluster.ledger().is_learner();
+        let electing = self.cluster.is_many() && self.agreement.without_dc_since().is_some();
+        let under_way = self.cluster.ledger().has_undecided() || without_dc || electing;
+        soonest.judges(Some(self.agreement.next_ledger_at()).filter(|_| under_way), TimerKind::Ledger);
+        for channel in self.agreement.channels().values() {
             soonest.judges(channel.next_deadline(), TimerKind::Ledger);
         }
         self.due = soonest.next;
-        self.idle.until = silence.map_or(soonest.rest_ends, |at| at.min(soonest.rest_ends));
+        self.idle.set_end(silence.map_or(soonest.rest_ends, |at| at.min(soonest.rest_ends)));
     }
 }
 

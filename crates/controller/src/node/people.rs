@@ -12,7 +12,6 @@ use crate::admin::{
     subject_named,
 };
 use crate::alerts::{announce_drill, order_trial};
-use crate::cluster::node_list::{founders, member_params};
 use crate::effects::refused;
 use crate::fencing::commands::other_that_is_silent;
 use crate::node::Node;
@@ -53,7 +52,7 @@ impl Node {
             Request::Why { resource } => self.fx.out.extend(self.view().tell_why(token, resource)),
             Request::Attribute { of, name, value, delay_ms } => {
                 let delay = Duration::from_millis(delay_ms);
-                self.resources.attributes.take_attribute(
+                self.resources.attributes_mut().take_attribute(
                     &self.cluster,
                     &mut self.agreement,
                     &mut self.fx,
@@ -138,9 +137,9 @@ impl Node {
         };
         if takeover && !groups.is_empty() && refused_as_witness(&self.cluster).is_some() {
             let early = Early { token, which, wait, by: by.to_owned(), until: now + KNOWN_WITHIN };
-            return self.requests.early.push(early);
+            return self.requests.defer(early);
         }
-        let local = Some(self.cluster.local.clone());
+        let local = Some(self.cluster.local().clone());
         let (moves, by) = match takeover {
             true => (Moves { groups, to: local, away_from: None }, format!("takeover by {by}")),
             false => (Moves { groups, to: None, away_from: local }, format!("standby by {by}")),
@@ -174,11 +173,11 @@ impl Node {
     /// `hearth release NODE|RESOURCE`.
     fn order_release(&mut self, now: Timestamp, token: u64, name: &str, by: &str) {
         let node = NodeName::new(name);
-        if !self.cluster.config.cluster.nodes.contains(&node) {
+        if !self.cluster.config().cluster.nodes.contains(&node) {
             return self.order_clear(now, token, Some(name), by);
         }
         let wish = changeable(&self.cluster, &self.lease, &self.epoch)
-            .and_then(|_| releasing(&mut self.requests, &self.cluster, &self.dc.flaps, now, node, by));
+            .and_then(|_| releasing(&mut self.requests, &self.cluster, self.dc.flaps(), now, node, by));
         self.order(now, token, wish);
     }
 
@@ -230,11 +229,11 @@ impl Node {
 
     /// Answers what has come to its end, and everybody who watches.
     pub(super) fn answer_orders(&mut self, now: Timestamp) {
-        for early in std::mem::take(&mut self.requests.early) {
+        for early in self.requests.take_deferred() {
             match refused_as_witness(&self.cluster) {
                 None => self.order_handover(now, early.token, (early.which, true, early.wait), &early.by),
                 Some(answer) if now >= early.until => self.fx.reply(early.token, answer, false),
-                Some(_) => self.requests.early.push(early),
+                Some(_) => self.requests.defer(early),
             }
         }
         self.requests
@@ -245,22 +244,11 @@ impl Node {
 
     /// The files were read again and are good: what is decided about goes to the record, the rest is taken at once.
     pub(super) fn reconfigure(&mut self, now: Timestamp, config: Config) {
-        let mut digest = hearth_config::digest(&config);
-        self.cluster.connectivity.reconfigure(&config, digest.1);
-        if self.cluster.connectivity.scripts.says_anywhere {
-            digest.1 = self.cluster.connectivity.scripts.anywhere;
-        }
-        let resources_differ = digest.1 != self.cluster.digest.1;
-        self.cluster.digest = digest;
-        let gone = self.cluster.gone_addresses(&config.cluster.nodes);
-        let before = std::mem::replace(&mut self.cluster.config, config);
-        // Until the agents of the new files have answered.
-        self.cluster.config.cluster.fencing.advised = before.cluster.fencing.advised.clone();
-        self.cluster.members.reconfigure(member_params(&self.cluster.config, self.cluster.incarnation));
-        self.cluster.ledger.reconfigure(founders(&self.cluster.config), self.cluster.digest.0);
-        self.cluster.next_keepalive_at = now;
+        let (resources_before, gone) = (self.cluster.digest().1, self.cluster.gone_addresses(&config.cluster.nodes));
+        let before = self.cluster.replace_config(now, config);
+        let resources_differ = self.cluster.digest().1 != resources_before;
         self.fx.volatile_dirty = true;
-        if !before.cluster.fencing.has_devices_of(&self.cluster.config.cluster.fencing) {
+        if !before.cluster.fencing.has_devices_of(&self.cluster.config().cluster.fencing) {
             self.fencing.devices_changed(&mut self.cluster);
         }
         self.fx.events.record_cause(
@@ -270,13 +258,14 @@ impl Node {
             "record",
             "The configuration was reloaded.".to_owned(),
         );
-        if before.cluster.nodes != self.cluster.config.cluster.nodes {
+        if before.cluster.nodes != self.cluster.config().cluster.nodes {
             self.change_list(now, &before.cluster.nodes);
         }
-        if before.cluster.media != self.cluster.config.cluster.media {
+        if before.cluster.media != self.cluster.config().cluster.media {
             self.cluster.change_media(&mut self.fx, now, &before.cluster.media, &gone);
         }
-        let record_differs = self.cluster.ledger.record().is_some_and(|record| record.digest != self.cluster.digest.1);
+        let record_differs =
+            self.cluster.ledger().record().is_some_and(|record| record.digest != self.cluster.digest().1);
         // The first files are the DC's matter: they also say who the nodes are.
         let is_first = self.cluster.record().is_some_and(|record| record.node_order.is_empty());
         if (resources_differ || record_differs) && !is_first && !leaves_resources_to_dc(&self.cluster) {
@@ -286,35 +275,27 @@ impl Node {
                 self.fx.events.note(now, Severity::Warning, "files-wait", "record", text);
             }
         }
-        if self.cluster.ledger.has_no_epoch() {
-            self.resources.shadow = self.cluster.empty_shadow();
+        if self.cluster.ledger().has_no_epoch() {
+            self.resources.set_shadow(self.cluster.empty_shadow());
             self.fx.record_changed = true;
         }
     }
 
     /// The list of nodes is another one from now on: what was between this node and one that is gone is over.
     fn change_list(&mut self, now: Timestamp, before: &[NodeName]) {
-        let after = self.cluster.config.cluster.nodes.clone();
-        self.cluster.unlisted.changed_at = now;
-        if after.len() == 2 {
-            // Silence under the rules of a larger cluster is no evidence for a takeover by those of a pair.
-            self.cluster.members.listen_anew(now);
-        }
+        let after = self.cluster.config().cluster.nodes.clone();
+        self.cluster.on_list_changed(now, before);
         for name in before.iter().filter(|name| !after.contains(name)) {
             self.agreement.close_channel(name);
-            self.cluster.leaving.remove(name);
-            self.cluster.peer_addresses.remove(name);
-            self.dc.standings.remove(name);
             self.epoch.forget_peer(name);
-            self.cluster.wire_versions.forget_peer(name);
-            self.dc.flaps.forget_node(name);
+            self.dc.forget_node(name);
         }
         let new = after.iter().filter(|name| !before.contains(name)).map(|name| format!("{name} is new"));
         let gone = before.iter().filter(|name| !after.contains(name)).map(|name| format!("{name} is gone"));
         let changed: Vec<String> = new.chain(gone).collect();
         let text = format!("The list of nodes changed here: {}.", changed.join(", "));
-        self.fx.events.note(now, Severity::Info, "list-changed", self.cluster.local.clone(), text);
-        self.dc.planned = None;
+        self.fx.events.note(now, Severity::Info, "list-changed", self.cluster.local().clone(), text);
+        self.dc.replan();
         self.fx.record_changed = true;
         self.fx.beat_now = true;
     }

@@ -19,7 +19,7 @@ impl Node {
         }
         let mut orders = Vec::new();
         self.resources.take_back_silence(&self.cluster, now, &mut orders);
-        self.resources.executor.handle(now, input, &mut orders);
+        self.resources.executor_mut().handle(now, input, &mut orders);
         for order in orders {
             self.carry_out_order(now, order);
         }
@@ -27,12 +27,12 @@ impl Node {
 
     /// What the daemon before us had started, and how to act: told once, before the first record.
     pub(crate) fn brief_executor(&mut self, now: Timestamp) {
-        let adoptable = self.lease.inherited.clone();
+        let adoptable = self.lease.inherited().to_vec();
         let policy = executor_policy(&self.cluster);
         self.tell(now, ExecutorInput::Policy(policy));
         self.tell(now, ExecutorInput::Failing(self.cluster.failing()));
         self.tell(now, ExecutorInput::Started { adoptable });
-        self.tell(now, ExecutorInput::OpenFailures(self.lease.failures.clone()));
+        self.tell(now, ExecutorInput::OpenFailures(self.lease.failures().clone()));
         if let Some(graph) = self.resources.new_graph(&self.cluster) {
             self.tell(now, graph);
         }
@@ -41,7 +41,7 @@ impl Node {
     /// Tells the executor what changed since it was last told, and runs what is due.
     pub(super) fn run_executor(&mut self, now: Timestamp) {
         let failing = self.cluster.failing();
-        if *self.resources.executor.failing() != failing {
+        if *self.resources.executor().failing() != failing {
             self.tell(now, ExecutorInput::Failing(failing));
         }
         if let Some(graph) = self.resources.new_graph(&self.cluster) {
@@ -52,40 +52,40 @@ impl Node {
         }
         // A wait for the files begins before the executor sees a new record, and ends after that.
         let awaits_files = self.rewriting.is_writing(&self.cluster);
-        let was_waiting = self.resources.executor.context().awaits_files;
+        let was_waiting = self.resources.executor().context().awaits_files;
         if let Some(context) = self.resources.new_context(&self.cluster, awaits_files || was_waiting) {
             self.tell(now, context);
         }
         let rights = self.epoch.rights(&self.cluster, &self.lease, now);
-        let news = self.resources.told_rights != Some(rights);
+        let news = self.resources.told_rights() != Some(rights);
         if news && self.fx.record_changed {
             // Nothing is started by an old record under a new right, nor by a new record under an old one.
             self.tell(now, ExecutorInput::Rights(Rights { start: false, ..rights }));
         }
         if std::mem::take(&mut self.fx.record_changed) {
-            self.resources.guard_dirty = true;
-            let record = match self.cluster.ledger.record() {
+            self.resources.invalidate_guard();
+            let record = match self.cluster.ledger().record() {
                 Some(record) => Some(record.clone()),
-                None => self.resources.shadow.clone(),
+                None => self.resources.shadow().cloned(),
             };
             if let Some(record) = record {
                 self.tell(now, ExecutorInput::RecordChanged(&record));
             }
         }
         if !self.fx.record_changed {
-            advance_adoption(&mut self.agreement, &mut self.cluster, &mut self.fx, self.lease.term.holds(now));
+            advance_adoption(&mut self.agreement, &mut self.cluster, &mut self.fx, self.lease.term().holds(now));
         }
         if let Some(context) = self.resources.new_context(&self.cluster, awaits_files) {
             self.tell(now, context);
         }
         // What was silent before somebody turned up who cannot be read starts nothing: then the wire is told first.
         let doubted = self.lease.doubted_for(&self.cluster, now);
-        self.resources.told_rights = Some(rights);
+        self.resources.note_rights(rights);
         if news && doubted.is_none() {
             self.tell(now, ExecutorInput::Rights(rights));
         }
         self.resources.forget_silent_wire(&mut self.cluster, now);
-        for resource in self.resources.needs_wire.clone() {
+        for resource in self.resources.needs_wire().clone() {
             if let Some((clear, answered_by)) =
                 self.epoch.news_of_wire(&self.cluster, &mut self.resources, now, &resource, doubted.as_ref())
             {
@@ -95,7 +95,7 @@ impl Node {
         if news && doubted.is_some() {
             self.tell(now, ExecutorInput::Rights(rights));
         }
-        if self.resources.executor.next_deadline().is_some_and(|(at, _)| at <= now) {
+        if self.resources.executor().next_deadline().is_some_and(|(at, _)| at <= now) {
             self.tell(now, ExecutorInput::Deadline);
         }
         while let Some((resource, action)) =
@@ -103,7 +103,7 @@ impl Node {
         {
             self.tell(now, ExecutorInput::CopiesTold { resource, action });
         }
-        self.resources.shadow_probed = self.cluster.ledger.has_no_epoch() && self.resources.everything_is_known();
+        self.resources.set_shadow_probed(self.cluster.ledger().has_no_epoch() && self.resources.everything_is_known());
     }
 
     /// Does what the executor orders. What it orders of the machine goes out as it is.
@@ -112,9 +112,9 @@ impl Node {
             ExecutorOutput::StartOp(request) => {
                 if request.action == OpAction::Start && request.resource.address().is_some() {
                     // The gate opens with the address, not up to an eighth of a lease later.
-                    self.lease.opens = true;
-                    if request.resource.wire_check && self.resources.needs_wire.contains(&request.resource.id) {
-                        self.cluster.connectivity.wire.takes(now, &request.resource.id);
+                    self.lease.request_tick();
+                    if request.resource.wire_check && self.resources.needs_wire().contains(&request.resource.id) {
+                        self.cluster.connectivity_mut().wire.takes(now, &request.resource.id);
                     }
                 }
                 self.fx.out.push(Output::StartOp(self.resources.with_words(&self.cluster, request)));
@@ -133,9 +133,10 @@ impl Node {
                 self.agreement.submit(&mut self.cluster, vec![entry]);
             }
             ExecutorOutput::ProbesDone => {
-                self.resources.probes_done = true;
+                self.resources.finish_probes();
                 self.fx.volatile_dirty = true;
-                let entry = Entry::Probed { node: self.cluster.local.clone(), incarnation: self.cluster.incarnation };
+                let entry =
+                    Entry::Probed { node: self.cluster.local().clone(), incarnation: self.cluster.incarnation() };
                 self.agreement.submit(&mut self.cluster, vec![entry]);
             }
             // A round that came due while this node did not run would lead clients back to it (R-MEM-5).
@@ -145,11 +146,11 @@ impl Node {
                 }
             }
             ExecutorOutput::Started(started) => {
-                self.lease.started = started;
+                self.lease.note_started(started);
                 self.fx.volatile_dirty = true;
             }
             ExecutorOutput::OpenFailures(failures) => {
-                self.lease.failures = failures;
+                self.lease.note_failures(failures);
                 self.fx.volatile_dirty = true;
             }
             ExecutorOutput::NeedWire(resources) => self.resources.take_wire_wish(&mut self.cluster, resources),
@@ -166,7 +167,7 @@ impl Node {
     /// The right to keep, and everything that hangs on it.
     pub(super) fn renew_lease(&mut self, now: Timestamp) {
         let (mut held, dark) = self.lease.judge_right(&mut self.cluster, &self.resources, &mut self.fx, now);
-        let term = self.lease.term;
+        let term = self.lease.term();
         self.end_addresses(now, dark);
         if self.lease.is_suspended() || !term.holds(now) {
             return;
@@ -185,7 +186,7 @@ impl Node {
 
     /// Brings an orderly stop further.
     pub(super) fn go_on_with_shutdown(&mut self, now: Timestamp) {
-        let Some(mut shutdown) = self.cluster.shutdown.clone().filter(|shutdown| !shutdown.halted) else { return };
+        let Some(mut shutdown) = self.cluster.shutdown().cloned().filter(|shutdown| !shutdown.halted) else { return };
         let leaving = ask_to_leave(&mut self.agreement, &self.cluster, now, &mut shutdown);
         if !leaving.follows_plan {
             // Nobody is there to take it, or it has been taken: what is left here is stopped.
@@ -194,19 +195,19 @@ impl Node {
         }
         let (cluster, fx) = (&mut self.cluster, &mut self.fx);
         end_shutdown(&mut self.lease, cluster, &self.resources, fx, now, &leaving, &mut shutdown);
-        self.cluster.shutdown = Some(shutdown);
+        self.cluster.update_shutdown(shutdown);
     }
 
     /// One of two machines that cannot write gives way (R-LEDGER-3). To be called at the pace of the ledger.
     pub(super) fn give_way(&mut self, now: Timestamp) {
-        if self.cluster.disk_failed.is_none() || self.cluster.ledger.is_sole() {
+        if self.cluster.disk_failed().is_none() || self.cluster.ledger().is_sole() {
             return;
         }
         let Some(peer) = self.cluster.peer() else { return };
-        if !self.cluster.ledger.takes_part() || !could_go_on(&self.cluster, &peer) {
+        if !self.cluster.ledger().takes_part() || !could_go_on(&self.cluster, &peer) {
             return self.epoch.say_idle(&self.cluster, &mut self.agreement, &self.resources, &peer);
         }
-        if self.resources.executor.holds_anything() {
+        if self.resources.executor().holds_anything() {
             if makes_room(&self.resources, &self.cluster, &mut self.fx, now, &peer) {
                 self.tell(now, ExecutorInput::StopEverything);
             }
@@ -218,7 +219,7 @@ impl Node {
         // Before it says so (R-PAIR-3).
         self.fencing.give_up_right(&mut self.fx);
         self.fx.volatile_dirty = true;
-        self.lease.write_volatile(&self.cluster, &self.resources, &mut self.fx, self.fencing.right.noted());
-        say_that_nothing_runs(&mut self.agreement, &self.cluster, &peer, self.cluster.ledger.epoch().cloned());
+        self.lease.write_volatile(&self.cluster, &self.resources, &mut self.fx, self.fencing.right().noted());
+        say_that_nothing_runs(&mut self.agreement, &self.cluster, &peer, self.cluster.ledger().epoch().cloned());
     }
 }

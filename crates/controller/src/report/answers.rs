@@ -31,7 +31,7 @@ impl View<'_> {
     /// Replies with everything that the planner and the executors decide by, for a dry run.
     pub(crate) fn tell_state(&self, token: u64) -> Vec<Output> {
         self.answer_by(&[token], false, |View { cluster, dc, .. }| {
-            let Some(record) = cluster.ledger.record() else {
+            let Some(record) = cluster.ledger().record() else {
                 return refused("this node has not joined a cluster yet".to_owned(), None, false);
             };
             let (rules, failing) = (cluster.rules(), &cluster.failing());
@@ -55,7 +55,7 @@ impl View<'_> {
             let replies = std::iter::repeat_n(Box::new(make(*self)), tokens.len());
             return tokens.iter().zip(replies).map(|(&token, reply)| Output::Reply { token, reply, more }).collect();
         }
-        let reply = if self.cluster.ledger.can_be_cloned() {
+        let reply = if self.cluster.ledger().can_be_cloned() {
             Later::new(self.copied_for(make))
         } else {
             // By the driver all the same: it must not overtake an older one.

@@ -42,7 +42,7 @@ fn with_way_out(
 
 pub(crate) fn groups_started(resources: &Resources, cluster: &Cluster) -> bool {
     let state = |record: &Record, group: &GroupSpec| group_state(resources, cluster, record, group, None) == "started";
-    cluster.ledger.record().is_none_or(|record| record.model.groups.iter().all(|group| state(record, group)))
+    cluster.ledger().record().is_none_or(|record| record.model.groups.iter().all(|group| state(record, group)))
 }
 
 /// Returns the state of a group. Members that are stopped on purpose do not count, unless all of them are.
@@ -98,8 +98,8 @@ fn resource_state(
     let failures = record.failure_count(&spec.id, &node, OpAction::Start);
     let given_up = failures > 0 && record.flag(&spec.id, &node).is_none();
     let will_start = wanted.is_some() && cluster.graph().management(spec) == hearth_graph::Management::Managed;
-    if node == cluster.local && !cluster.ledger.has_no_epoch() {
-        let state = match resources.executor.state_for_people(&spec.id) {
+    if node == *cluster.local() && !cluster.ledger().has_no_epoch() {
+        let state = match resources.executor().state_for_people(&spec.id) {
             LocalState::Unknown => "unknown",
             LocalState::Stopped if wanted.is_some() && given_up => "failed",
             LocalState::Stopped if will_start => "starting",
@@ -137,7 +137,7 @@ impl View<'_> {
         let view = |(group, spec): (String, &ResourceSpec)| {
             let (state, node) = resource_state(self.resources, self.cluster, record, spec);
             let gate = spec.address().map(|_| match held.contains(&spec.id) {
-                true if !self.cluster.config.is_gated() => "off",
+                true if !self.cluster.config().is_gated() => "off",
                 true if self.lease.is_suspended() => "shut",
                 true => "open",
                 false => "shut",
@@ -162,7 +162,7 @@ impl View<'_> {
         let view = |(group, placement): (&GroupSpec, &Placement)| {
             let (assignment, placement) = (record.assignments.get(&group.id), Some(placement));
             let state = group_state(self.resources, self.cluster, record, group, placement);
-            let waits = group.resources.iter().find_map(|it| self.resources.waiting.get(&it.id));
+            let waits = group.resources.iter().find_map(|it| self.resources.waiting().get(&it.id));
             let reason = match (state, blocked(placement)) {
                 ("started", _) => reason_now(assignment, placement),
                 (state, blocked) => {
@@ -180,7 +180,7 @@ impl View<'_> {
                 reason,
                 asked: nodes_asked(record, &group.id),
                 health: None,
-                name: self.cluster.config.names.get(&group.id).cloned(),
+                name: self.cluster.config().names.get(&group.id).cloned(),
             }
         };
         let mut views: Vec<GroupView> = record.model.groups.iter().zip(&plan.placements).map(view).collect();
@@ -190,7 +190,7 @@ impl View<'_> {
 
     /// Explains one placement.
     pub(crate) fn why(&self, name: &str) -> Reply {
-        let Some(record) = self.cluster.ledger.record() else {
+        let Some(record) = self.cluster.ledger().record() else {
             if let Some(answer) = self.cluster.refused_by_failed_disk() {
                 return answer;
             }
@@ -210,7 +210,7 @@ impl View<'_> {
         let state = group_state(self.resources, self.cluster, record, group, placement);
         let reason = reason_now(assignment, placement);
         let waits =
-            group.resources.iter().find_map(|it| self.resources.waiting.get(&it.id)).map(|why| Told::plain(why));
+            group.resources.iter().find_map(|it| self.resources.waiting().get(&it.id)).map(|why| Told::plain(why));
         let why = || blocked(placement).unwrap_or_else(|| planned(assignment, placement));
         let is_state = if state == "failed" { "has failed".to_owned() } else { format!("is {state}") };
         let answer = match (

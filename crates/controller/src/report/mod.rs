@@ -22,61 +22,61 @@ const SCHEMA: u32 = 1;
 
 /// Whether nothing is heard of another node: what it said last may be over.
 pub(super) fn is_silent(cluster: &Cluster, node: &NodeName) -> bool {
-    *node != cluster.local && !cluster.members.is_alive(node)
+    *node != *cluster.local() && !cluster.members().is_alive(node)
 }
 
 fn ping_views(cluster: &Cluster, now: Timestamp) -> Vec<PingView> {
-    let deadping = cluster.config.cluster.timing.deadping;
+    let deadping = cluster.config().cluster.timing.deadping;
     let view = |(name, reached, age): (String, bool, Option<Duration>)| PingView {
         name,
         reached,
         heard_ms: age.map(|age| age.as_millis() as u64),
     };
-    cluster.connectivity.targets(now, deadping).into_iter().map(view).collect()
+    cluster.connectivity().targets(now, deadping).into_iter().map(view).collect()
 }
 
 impl View<'_> {
     /// One sentence on what the permits do not protect from (R-PAIR-4).
     fn protection(&self, now: Timestamp) -> String {
-        let nodes = self.cluster.config.cluster.nodes.len();
+        let nodes = self.cluster.config().cluster.nodes.len();
         let sentence = hearth_fencer::protection(policy(self.cluster), nodes, self.cluster.starts_alone());
-        let trouble = self.fencing.fence_trouble(self.cluster, now).or_else(|| self.lease.disk_claim.note());
+        let trouble = self.fencing.fence_trouble(self.cluster, now).or_else(|| self.lease.disk_claim().note());
         trouble.map_or(sentence.clone(), |trouble| format!("{sentence} {trouble}"))
     }
 
     /// The state; wall times are zero or on the node's own clock (`at`), the driver fills them in.
     pub(crate) fn status(&self, now: Timestamp) -> Status {
-        let record = self.cluster.ledger.record();
+        let record = self.cluster.ledger().record();
         let plan =
             record.map(|record| hearth_scheduler::plan(record, &self.dc.alive(self.cluster))).unwrap_or_default();
         let groups = self.group_views(record, &plan);
         let mut status = Status {
             schema: SCHEMA,
             protection: self.protection(now),
-            local: self.cluster.local.to_string(),
-            cluster: self.cluster.config.cluster.name.clone(),
-            version: self.cluster.version.clone(),
+            local: self.cluster.local().to_string(),
+            cluster: self.cluster.config().cluster.name.clone(),
+            version: self.cluster.version().to_owned(),
             dc: self.cluster.known_dc().map(|dc| dc.to_string()),
-            quorum: self.cluster.has_quorum() && self.lease.confirmed,
+            quorum: self.cluster.has_quorum() && self.lease.confirmed(),
             epoch: record.map(|record| EpochStatus {
                 name: record.epoch.to_string(),
                 voters: record.voters.iter().map(|voter| voter.name.to_string()).collect(),
                 permit: record.permit.map(|permit| self.cluster.permit_meant(permit).to_string()),
             }),
-            applied: self.cluster.ledger.decided().0,
+            applied: self.cluster.ledger().decided().0,
             wire: record.map(|record| record.wire_version),
             last_change: record.and_then(|record| record.last_change.as_ref()).map(|change| LastChange {
                 wall_ms: self.requests.changed_at(change.index).map_or(0, |at| at.0 / 1_000_000),
                 text: change.text.clone(),
                 placed: change.placed().map(|(group, reason)| (group.to_owned(), reason.to_owned())),
             }),
-            nodes: self.cluster.config.cluster.nodes.iter().map(|name| self.node_view(now, name)).collect(),
+            nodes: self.cluster.config().cluster.nodes.iter().map(|name| self.node_view(now, name)).collect(),
             resources: self.resource_views(record, &plan),
             pings: ping_views(self.cluster, now),
             failures: self.failure_views(now, record),
             notes: self.notes(now),
             waiting: self.resources.wait_views(),
-            attributes: self.resources.attributes.attributes(self.cluster),
+            attributes: self.resources.attributes().attributes(self.cluster),
             fencing: self.fencing.fencing_view(self.cluster, now),
             maintenance: maintenance_views(self.cluster),
             groups,
@@ -89,9 +89,9 @@ impl View<'_> {
     }
 
     fn notes(&self, now: Timestamp) -> Vec<String> {
-        let mut notes = self.dc.flaps.flap_notes(self.cluster);
-        if let Some(overlap) = self.epoch.overlap {
-            let ago = match now.since(self.epoch.overlap_at).as_secs() / 3600 {
+        let mut notes = self.dc.flaps().flap_notes(self.cluster);
+        if let Some(overlap) = self.epoch.overlap() {
+            let ago = match now.since(self.epoch.overlap_at()).as_secs() / 3600 {
                 0 => "within the last hour".to_owned(),
                 hours => format!("{hours} h ago"),
             };
@@ -103,43 +103,43 @@ impl View<'_> {
         if self.lease.is_isolated() {
             notes.push("No interface of this node has a carrier, so it runs nothing: check its cables.".to_owned());
         }
-        notes.extend(self.cluster.connectivity.own_pings().map(|(target, node)| {
+        notes.extend(self.cluster.connectivity().own_pings().map(|(target, node)| {
             format!("The ping node {target} is {node} itself: it counts for nothing. Name the router in its place.")
         }));
         notes.extend(self.cluster.foreign_address_notes());
         notes.extend(self.cluster.adoption_notes());
-        notes.extend(self.lease.watchdog.note());
+        notes.extend(self.lease.watchdog().note());
         notes.extend(self.lease.self_fence_note(self.cluster, self.resources, now));
-        notes.extend(self.lease.fence_slot.note());
-        notes.extend(self.lease.disk_claim.note());
+        notes.extend(self.lease.fence_slot().note());
+        notes.extend(self.lease.disk_claim().note());
         notes.extend(note_counted_on(self.cluster));
-        if let Some(trouble) = &self.lease.gate_trouble {
+        if let Some(trouble) = self.lease.gate_trouble() {
             notes.push(format!("The address gate (nftables) is damaged: {trouble}."));
         }
-        for (name, peer) in self.cluster.members.peers().filter(|(_, peer)| peer.is_alive()) {
+        for (name, peer) in self.cluster.members().peers().filter(|(_, peer)| peer.is_alive()) {
             let Some(claimed) = &peer.last_heartbeat else { continue };
-            if claimed.digest.0 != self.cluster.digest.0 {
+            if claimed.digest.0 != self.cluster.digest().0 {
                 let is_new = self.cluster.record().is_some_and(|record| record.node_order.is_empty());
                 let so = if is_new { ", so this new cluster starts nothing" } else { "" };
                 notes.push(format!(
                     "ha.cf on {name} differs from ha.cf here{so}: make them the same, then `hearth reload` on both."
                 ));
             }
-            if claimed.digest.1 != self.cluster.digest.1 {
+            if claimed.digest.1 != self.cluster.digest().1 {
                 notes.push(format!(
                     "haresources on {name} differs from haresources here: make them the same, then `hearth reload` on both."
                 ));
             }
         }
-        if self.cluster.ledger.record().is_some_and(|record| record.digest != self.cluster.digest.1) {
+        if self.cluster.ledger().record().is_some_and(|record| record.digest != self.cluster.digest().1) {
             notes.push("haresources here differs from what runs: `hearth reload` applies it.".to_owned());
         }
         notes.extend(self.cluster.list_note());
         notes.extend(self.cluster.unlisted_notes(now));
         notes.extend(self.fencing.unsaid_fences(self.cluster));
         notes.extend(self.cluster.wire_version_note());
-        let still = |(reason, _): &(&String, &u64)| self.cluster.wire_versions.still_refuses(now, reason);
-        for (reason, count) in self.cluster.refused.iter().filter(still) {
+        let still = |(reason, _): &(&String, &u64)| self.cluster.wire_versions().still_refuses(now, reason);
+        for (reason, count) in self.cluster.refused().iter().filter(still) {
             notes.push(format!("{count} packets were refused: {reason}."));
         }
         notes
@@ -151,9 +151,9 @@ impl View<'_> {
         let mut failures: Vec<_> = record.failures.iter().collect();
         failures.sort_by_key(|(_, failure)| std::cmp::Reverse(failure.index));
         let timeout =
-            |resource: &ResourceId, node: &NodeName| self.dc.flaps.failure_timeout_of(self.cluster, resource, node);
+            |resource: &ResourceId, node: &NodeName| self.dc.flaps().failure_timeout_of(self.cluster, resource, node);
         let view = |((resource, node, action), failure): (&(ResourceId, NodeName, OpAction), &Failure)| {
-            let times = self.dc.failures.times(resource, node, *action, timeout);
+            let times = self.dc.failures().times(resource, node, *action, timeout);
             let ends_at = times.and_then(|(_, ends_at)| ends_at);
             FailureView {
                 resource: resource.to_string(),

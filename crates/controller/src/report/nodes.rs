@@ -11,13 +11,13 @@ use hearth_types::{LinkId, NodeName, Timestamp};
 
 /// What a node is for, where that is not to run something.
 fn part(cluster: &Cluster, name: &NodeName) -> Option<String> {
-    let witness = cluster.config.resources.is_witness(name);
+    let witness = cluster.config().resources.is_witness(name);
     witness.then(|| "a witness: it votes and runs nothing".to_owned())
 }
 
 fn media_views(cluster: &Cluster) -> Vec<LinkView> {
     let view = |(position, medium): (usize, &Medium)| {
-        let trouble = cluster.media_trouble.get(&(position as u8)).cloned();
+        let trouble = cluster.media_trouble().get(&(position as u8)).cloned();
         LinkView {
             name: medium_name(medium),
             state: if trouble.is_some() { "dead" } else { "up" }.to_owned(),
@@ -27,13 +27,13 @@ fn media_views(cluster: &Cluster) -> Vec<LinkView> {
             trouble,
         }
     };
-    cluster.config.cluster.media.iter().enumerate().map(view).collect()
+    cluster.config().cluster.media.iter().enumerate().map(view).collect()
 }
 
 fn peer_links(cluster: &Cluster, name: &NodeName) -> Vec<LinkView> {
-    let Some(peer) = cluster.members.peer(name) else { return Vec::new() };
+    let Some(peer) = cluster.members().peer(name) else { return Vec::new() };
     let mut views = Vec::new();
-    for position in 0..cluster.config.cluster.media.len() {
+    for position in 0..cluster.config().cluster.media.len() {
         let link = LinkId(position as u8);
         if cluster.canonical(link) != Some(link) {
             continue;
@@ -46,7 +46,7 @@ fn peer_links(cluster: &Cluster, name: &NodeName) -> Vec<LinkView> {
             loss_permille: state.map_or(0, |state| state.loss_permille()),
             rtt_us: state.and_then(|state| measured(state.rtt_us)),
             jitter_us: state.and_then(|state| measured(state.jitter_us)),
-            trouble: cluster.media_trouble.get(&link.0).cloned(),
+            trouble: cluster.media_trouble().get(&link.0).cloned(),
         });
     }
     views
@@ -54,12 +54,12 @@ fn peer_links(cluster: &Cluster, name: &NodeName) -> Vec<LinkView> {
 
 impl View<'_> {
     pub(super) fn node_view(&self, now: Timestamp, name: &NodeName) -> NodeView {
-        let record = self.cluster.ledger.record();
+        let record = self.cluster.ledger().record();
         let known = record.and_then(|record| record.nodes.get(name));
         let admitted = known.is_some_and(|node| node.member == MemberState::Admitted);
         let unclean = known.is_some_and(|node| node.unclean.is_some());
         let reason = known.and_then(|node| node.unclean.as_ref()).map(|unclean| unclean.reason.clone());
-        let local = *name == self.cluster.local;
+        let local = *name == *self.cluster.local();
         let standby = record.is_some_and(|record| record.overrides.standby.contains_key(name));
         // What was so when it was last heard may be over.
         let current = record.filter(|_| !is_silent(self.cluster, name));
@@ -68,37 +68,37 @@ impl View<'_> {
             let state = match self.cluster.status_word() {
                 hearth_wire::NodeStatus::Init => "init",
                 hearth_wire::NodeStatus::Up => "up",
-                hearth_wire::NodeStatus::Active if self.cluster.leaving.contains(name) => "leaving",
+                hearth_wire::NodeStatus::Active if self.cluster.leaving().contains(name) => "leaving",
                 hearth_wire::NodeStatus::Active => "active",
                 hearth_wire::NodeStatus::Leaving => "leaving",
             };
-            let timing = self.cluster.config.cluster.timing;
+            let timing = self.cluster.config().cluster.timing;
             return NodeView {
                 name: name.to_string(),
                 state: state.to_owned(),
-                online: admitted && self.lease.confirmed && !self.cluster.cannot_write(),
+                online: admitted && self.lease.confirmed() && !self.cluster.cannot_write(),
                 unclean,
                 standby,
                 local,
                 heard_ms: None,
                 links: media_views(self.cluster),
-                pings: Some(self.cluster.connectivity.pings(now, timing.deadping)).filter(|pings| pings.1 > 0),
+                pings: Some(self.cluster.connectivity().pings(now, timing.deadping)).filter(|pings| pings.1 > 0),
                 unservable,
                 lacks,
-                watchdog: self.lease.watchdog.in_words(),
+                watchdog: self.lease.watchdog().in_words(),
                 reason: reason
-                    .or_else(|| self.epoch.waits_for().filter(|_| !self.lease.confirmed).map(str::to_owned))
-                    .or_else(|| self.dc.flaps.quarantine_reason(self.cluster, name))
+                    .or_else(|| self.epoch.waits_for().filter(|_| !self.lease.confirmed()).map(str::to_owned))
+                    .or_else(|| self.dc.flaps().quarantine_reason(self.cluster, name))
                     .or_else(|| part(self.cluster, name)),
             };
         }
-        let Some(peer) = self.cluster.members.peer(name) else { return stranger(name) };
+        let Some(peer) = self.cluster.members().peer(name) else { return stranger(name) };
         let claimed = peer.last_heartbeat.as_ref();
         let state = match peer.liveness {
             Liveness::NeverSeen => "never-seen",
             Liveness::OneWay => "one-way",
             Liveness::Dead => "dead",
-            Liveness::Alive if self.cluster.leaving.contains(name) => "leaving",
+            Liveness::Alive if self.cluster.leaving().contains(name) => "leaving",
             Liveness::Alive => match claimed.map(|claimed| claimed.status) {
                 Some(hearth_wire::NodeStatus::Active) => "active",
                 Some(hearth_wire::NodeStatus::Leaving) => "leaving",
@@ -130,7 +130,7 @@ impl View<'_> {
                 .or(why)
                 .or_else(|| self.cluster.refusal_of(name))
                 .or_else(|| self.cluster.rolled_back_reason(name))
-                .or_else(|| self.dc.flaps.quarantine_reason(self.cluster, name))
+                .or_else(|| self.dc.flaps().quarantine_reason(self.cluster, name))
                 .or_else(|| part(self.cluster, name)),
         }
     }

@@ -41,15 +41,15 @@ impl Headline {
 
 /// What keeps a silent node out, if its packets arrive and are refused: keys that differ, most often.
 fn refused_lately(cluster: &Cluster, now: Timestamp) -> String {
-    let last = cluster.wire_versions.refused_last.as_ref().filter(|last| now.since(last.at) < REFUSED_LATELY);
+    let last = cluster.wire_versions().refused_last.as_ref().filter(|last| now.since(last.at) < REFUSED_LATELY);
     last.map_or_else(String::new, |last| format!(" Packets from {} are refused: {}.", last.source, last.reason))
 }
 
 /// Whether one more machine may fail, and what it ran would be taken: a majority of the voters is left, and a machine
 /// that may run something.
 fn could_lose_another(cluster: &Cluster, status: &Status) -> bool {
-    let Some(record) = cluster.ledger.record().filter(|_| cluster.is_many()) else { return false };
-    let speaks = |voter: &&Voter| voter.name == cluster.local || cluster.voter_heartbeat(voter).is_some();
+    let Some(record) = cluster.ledger().record().filter(|_| cluster.is_many()) else { return false };
+    let speaks = |voter: &&Voter| voter.name == *cluster.local() || cluster.voter_heartbeat(voter).is_some();
     let here = |voter: &&Voter| speaks(voter) && !cluster.says_it_cannot_write(&voter.name);
     let able = |view: &&NodeView| {
         view.online && !view.standby && !record.model.witnesses.iter().any(|it| it.as_str() == view.name)
@@ -67,7 +67,7 @@ fn outage(
     status: &Status,
     plan: &Plan,
 ) -> Option<Headline> {
-    let record = cluster.ledger.record()?;
+    let record = cluster.ledger().record()?;
     if let Some(text) =
         record.model.groups.iter().find_map(|group| out_of_reach(epoch, cluster, isolated, record, group))
     {
@@ -111,11 +111,11 @@ pub(crate) fn out_of_reach(
     group: &GroupSpec,
 ) -> Option<String> {
     let holder = &record.assignments.get(&group.id).filter(|_| !cluster.has_quorum())?.node;
-    if *holder == cluster.local || cluster.members.is_alive(holder) {
+    if *holder == *cluster.local() || cluster.members().is_alive(holder) {
         return None;
     }
     let why = epoch.waits_for().unwrap_or("a failover needs a majority of the nodes");
-    let is_told = epoch.waiting.as_ref().is_some_and(|waiting| waiting.says_way_out);
+    let is_told = epoch.waiting().is_some_and(|waiting| waiting.says_way_out);
     // Who hears nobody because of its own cables learns nothing by a word on the other one.
     let way = if is_told || isolated {
         String::new()
@@ -141,7 +141,7 @@ impl View<'_> {
         });
         let (health, text) = with_maintenance(self.cluster, (health, text));
         // Who is heard and cannot be read counts as offline: whoever reads no further would look for the fault there.
-        let is_said = says_wait && self.epoch.waiting.as_ref().is_some_and(|waiting| waiting.for_refused);
+        let is_said = says_wait && self.epoch.waiting().is_some_and(|waiting| waiting.for_refused);
         let sign = self.cluster.any_refused_words(now).filter(|_| !is_said);
         let text = match sign {
             Some(sign) => format!("{sign}. {text}"),
@@ -152,14 +152,14 @@ impl View<'_> {
 
     /// This node has no part in the cluster, so it cannot say how the service is.
     fn trouble_of_this_node(&self, now: Timestamp) -> Option<Headline> {
-        if let Some(error) = &self.cluster.disk_failed {
+        if let Some(error) = self.cluster.disk_failed() {
             return Headline::failed(format!(
                 "This node cannot write its state ({error}): what runs here keeps running, but it takes nothing over. Free or \
                  repair the disk; hearthd then restarts itself."
             ));
         }
-        if self.cluster.members.is_own_name_cloned() {
-            let local = &self.cluster.local;
+        if self.cluster.members().is_own_name_cloned() {
+            let local = self.cluster.local();
             return Headline::failed(format!(
                 "Another machine is named {local}, too, so the cluster ignores both. Change its host name, then restart \
                  hearthd there."
@@ -171,20 +171,20 @@ impl View<'_> {
                     .to_owned(),
             );
         }
-        let outside = self.cluster.ledger.has_no_epoch() || !self.lease.confirmed;
+        let outside = self.cluster.ledger().has_no_epoch() || !self.lease.confirmed();
         if let Some(way) = self.cluster.outcast(now).filter(|_| outside) {
             return Headline::failed(format!("This node is not a member: {way}."));
         }
-        if self.cluster.ledger.has_no_epoch() {
+        if self.cluster.ledger().has_no_epoch() {
             let refused = refused_lately(self.cluster, now);
-            if let Some(why) = &self.cluster.rollback.forgot {
+            if let Some(why) = &self.cluster.rollback().forgot {
                 return Headline::failed(format!("Nothing is started yet: {why}.{refused}"));
             }
             let waits = self.epoch.waits_for().map(|why| format!("{why}{}", self.epoch.time_left(now)));
             let why = waits.unwrap_or_else(|| self.cluster.waits_for());
             return Headline::waiting(format!("Nothing is started yet: {why}.{refused}"));
         }
-        if !self.lease.confirmed && self.state_is_lost().is_none() {
+        if !self.lease.confirmed() && self.state_is_lost().is_none() {
             let why = self.epoch.waits_for().map_or_else(|| self.cluster.waits_for(), str::to_owned);
             return Headline::waiting(format!(
                 "Waiting for {}: {why}.{}",
@@ -246,7 +246,7 @@ impl View<'_> {
         if let Some(dead) = named(&|node| !node.online) {
             let nobody = if could_lose_another(self.cluster, status) { "" } else { ": nobody could take over" };
             let refused = refused_lately(self.cluster, now);
-            let permit = self.cluster.ledger.record().and_then(|record| record.permit);
+            let permit = self.cluster.ledger().record().and_then(|record| record.permit);
             let way = match permit.map(|permit| self.cluster.permit_meant(permit)) {
                 _ if !refused.is_empty() => refused,
                 // It was silent, and no more is known of it.
@@ -291,7 +291,7 @@ impl View<'_> {
 
     /// Returns a sentence that names what is disabled, or nothing.
     fn stopped_on_purpose(&self, status: &Status) -> String {
-        let Some(record) = self.cluster.ledger.record() else { return String::new() };
+        let Some(record) = self.cluster.ledger().record() else { return String::new() };
         let mut names: Vec<&str> = Vec::new();
         for (group, view) in record.model.groups.iter().zip(&status.groups) {
             if view.health == Some(GroupHealth::Disabled) {
@@ -309,7 +309,7 @@ impl View<'_> {
 
     /// A group that no other node could take over, though there are others, and why the first of them could not.
     fn without_successor(&self, plan: &Plan) -> Option<String> {
-        let record = self.cluster.ledger.record()?;
+        let record = self.cluster.ledger().record()?;
         plan.placements.iter().filter(|placement| matches!(placement.demand, Demand::Members(_))).find_map(
             |placement| {
                 // A copy has no other node, and needs none.

@@ -78,7 +78,7 @@ pub(crate) struct Requests {
     last_change_at: Option<Timestamp>,
     /// What was asked of a witness a moment ago.
     #[serde(default)]
-    pub early: Vec<Early>,
+    early: Vec<Early>,
 }
 
 /// A takeover asked of a node that is a witness by the record. A reload elsewhere may just have made it a node, and the record
@@ -148,7 +148,7 @@ impl Wish {
 impl Requests {
     pub(crate) fn next_request(&mut self, cluster: &Cluster) -> RequestId {
         self.number += 1;
-        RequestId { origin: cluster.local.clone(), incarnation: cluster.incarnation, number: self.number }
+        RequestId { origin: cluster.local().clone(), incarnation: cluster.incarnation(), number: self.number }
     }
 
     /// An entry was applied that is a change to people.
@@ -264,16 +264,26 @@ impl Requests {
         self.pending.retain(|pending| pending.token != token || pending.ends_maintenance());
         self.early.retain(|early| early.token != token);
     }
+
+    /// Keeps a command that came too early, to be tried again with the next input.
+    pub(crate) fn defer(&mut self, command: Early) {
+        self.early.push(command);
+    }
+
+    /// Removes and returns the deferred commands.
+    pub(crate) fn take_deferred(&mut self) -> Vec<Early> {
+        std::mem::take(&mut self.early)
+    }
 }
 
 pub(crate) fn is_applied(cluster: &Cluster, request: &RequestId) -> bool {
-    let applied = cluster.ledger.record().and_then(|record| record.requests.get(&request.origin));
+    let applied = cluster.ledger().record().and_then(|record| record.requests.get(&request.origin));
     applied.is_some_and(|(incarnation, number)| *incarnation == request.incarnation && *number >= request.number)
 }
 
 /// Requests that this epoch answered: what is lost with it must be named (R-LEDGER-6).
 pub(crate) fn requests_of_this_epoch(cluster: &Cluster) -> Vec<String> {
-    let forced = cluster.ledger.record().is_some_and(|record| record.permit.is_some());
+    let forced = cluster.ledger().record().is_some_and(|record| record.permit.is_some());
     if !forced {
         return Vec::new();
     }
@@ -287,7 +297,7 @@ pub(crate) fn requests_of_this_epoch(cluster: &Cluster) -> Vec<String> {
         Entry::Clear { request, .. } => Some(format!("clear {request}")),
         _ => None,
     };
-    cluster.ledger.entries().filter_map(name).collect()
+    cluster.ledger().entries().filter_map(name).collect()
 }
 
 impl Goal {

@@ -26,7 +26,7 @@ impl<'a> Named<'a> {
 
 /// Returns the group with this alias, or else what [`find_by_id`] returns.
 pub(crate) fn find<'a>(cluster: &Cluster, record: &'a Record, name: &str) -> Result<Named<'a>, Reply> {
-    let mut aliases = cluster.config.names.iter().filter(|(_, alias)| alias.eq_ignore_ascii_case(name));
+    let mut aliases = cluster.config().names.iter().filter(|(_, alias)| alias.eq_ignore_ascii_case(name));
     aliases
         .find_map(|(id, _)| record.model.group(id))
         .map_or_else(|| find_by_id(record, name), |group| Ok(Named::Group(group)))

@@ -80,13 +80,13 @@ pub(crate) fn outcome(
     alive: impl FnOnce() -> Alive,
 ) -> Option<Reply> {
     let took_ms = now.since(order.since).as_millis() as u64;
-    if let Some(error) = &cluster.disk_failed {
+    if let Some(error) = cluster.disk_failed() {
         let reason =
-            format!("{} cannot write its state ({error}), so it does not know whether that was done", cluster.local);
+            format!("{} cannot write its state ({error}), so it does not know whether that was done", *cluster.local());
         let help = "see `hearth timeline` on another node; free or repair the disk; hearthd then restarts itself";
         return Some(Reply::Failed { reason, help: Some(help.to_owned()) });
     }
-    let Some(record) = cluster.ledger.record() else {
+    let Some(record) = cluster.ledger().record() else {
         let reason = "this node was cut off from the cluster before it was done".to_owned();
         return Some(Reply::Failed { reason, help: Some("see `hearth timeline`".to_owned()) });
     };

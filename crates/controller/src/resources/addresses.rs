@@ -17,8 +17,8 @@ impl Resources {
         resource: ResourceId,
         interface: Option<String>,
     ) -> Option<ExecutorInput<'static>> {
-        let (exists, existed) = (interface.is_some(), cluster.connectivity.home(&resource).is_some());
-        if !cluster.connectivity.home_changed(resource.clone(), interface) {
+        let (exists, existed) = (interface.is_some(), cluster.connectivity().home(&resource).is_some());
+        if !cluster.connectivity_mut().home_changed(resource.clone(), interface) {
             return None;
         }
         if existed
@@ -26,15 +26,15 @@ impl Resources {
             && let Some(predecessors) = self.predecessors(cluster, &resource)
         {
             let is_served = self.executor.running_addresses().contains(&resource);
-            cluster.connectivity.awaited.on_lost(&resource, predecessors, is_served);
+            cluster.connectivity_mut().awaited.on_lost(&resource, predecessors, is_served);
         }
-        let present = exists && !cluster.connectivity.awaited.is_expected(&resource);
+        let present = exists && !cluster.connectivity().awaited.is_expected(&resource);
         Some(ExecutorInput::AddressHome { resource, present })
     }
 
     /// Returns the state of the scripts that precede an address in its group, or `None` if there are none.
     fn predecessors(&self, cluster: &Cluster, address: &ResourceId) -> Option<Predecessors> {
-        let (group, _) = cluster.ledger.record().or(self.shadow.as_ref())?.model.resource(address)?;
+        let (group, _) = cluster.ledger().record().or(self.shadow.as_ref())?.model.resource(address)?;
         let before = group.resources.iter().take_while(|it| it.id != *address);
         let scripts = before.filter(|it| it.kind == ResourceKind::Script && !it.is_check());
         let state = |id| match self.executor.local_state(id) {
@@ -53,10 +53,10 @@ impl Resources {
         is_last_resort: impl Fn(&Cluster, &ResourceId) -> bool,
     ) -> Vec<ExecutorInput<'static>> {
         let mut inputs = Vec::new();
-        for resource in cluster.connectivity.addresses_without_interface() {
+        for resource in cluster.connectivity().addresses_without_interface() {
             let predecessors = self.predecessors(cluster, &resource);
             let is_last = predecessors.is_some() && is_last_resort(cluster, &resource);
-            let connectivity = &mut cluster.connectivity;
+            let connectivity = cluster.connectivity_mut();
             connectivity.review_awaited(now, &resource, predecessors, is_last);
             let present = connectivity.home(&resource).is_some() && !connectivity.awaited.is_expected(&resource);
             // The executor assumes an interface for each address that enters the cluster state.

@@ -12,10 +12,10 @@ use hearth_types::ResourceSpec;
 
 /// Returns true if the DC has nothing more to assign to this node.
 fn is_adoption_decided(cluster: &Cluster, record: &Record) -> bool {
-    let own = record.nodes.get(&cluster.local);
-    own.is_some_and(|node| node.probed && node.incarnation == cluster.incarnation)
+    let own = record.nodes.get(cluster.local());
+    own.is_some_and(|node| node.probed && node.incarnation == cluster.incarnation())
         && cluster.adoption_waits_for(record).is_none()
-        && record.model.groups.iter().all(|group| cluster.adoption_step(record, group, &cluster.local).is_none())
+        && record.model.groups.iter().all(|group| cluster.adoption_step(record, group, cluster.local()).is_none())
 }
 
 /// Returns true if a permanent address that has just entered the configuration may be taken over.
@@ -23,32 +23,32 @@ pub(crate) fn may_adopt_address(cluster: &Cluster, address: &ResourceSpec, is_re
     let is_added_in_maintenance = |record: &Record| {
         record.model.resource(&address.id).is_some_and(|(group, _)| {
             (record.maintenance_of(&group.id).is_some() || cluster.graph().is_in_maintenance())
-                && record.assignments.get(&group.id).is_none_or(|assignment| assignment.node == cluster.local)
+                && record.assignments.get(&group.id).is_none_or(|assignment| assignment.node == *cluster.local())
         })
     };
-    cluster.adoptions.is_under_way() || (is_reconfigured && cluster.record().is_some_and(is_added_in_maintenance))
+    cluster.adoptions().is_under_way() || (is_reconfigured && cluster.record().is_some_and(is_added_in_maintenance))
 }
 
 /// Advances this node's adoption. The executor must have the current cluster state, or it would stop what was just
 /// assigned.
 pub(crate) fn advance_adoption(agreement: &mut Agreement, cluster: &mut Cluster, fx: &mut Effects, has_lease: bool) {
-    if !cluster.adoptions.is_under_way() {
+    if !cluster.adoptions().is_under_way() {
         return;
     }
     let record = cluster.record();
-    let is_unclean = record.and_then(|it| it.nodes.get(&cluster.local)).is_some_and(|it| it.unclean.is_some());
+    let is_unclean = record.and_then(|it| it.nodes.get(cluster.local())).is_some_and(|it| it.unclean.is_some());
     let has_ended = match has_lease {
         true => record.is_some_and(|record| is_adoption_decided(cluster, record)),
-        false => !cluster.adoptions.is_joining(),
+        false => !cluster.adoptions().is_joining(),
     };
-    if has_ended || is_unclean || cluster.shutdown.is_some() {
-        cluster.adoptions.local = Some(Phase::Ended);
+    if has_ended || is_unclean || cluster.shutdown().is_some() {
+        cluster.enter_adoption_phase(Phase::Ended);
         fx.volatile_dirty = true;
-        for peer in agreement.channels.keys().cloned().collect::<Vec<_>>() {
+        for peer in agreement.channels().keys().cloned().collect::<Vec<_>>() {
             agreement.send_adoption_report(cluster, &peer);
         }
-    } else if has_lease && cluster.adoptions.is_joining() {
+    } else if has_lease && cluster.adoptions().is_joining() {
         fx.volatile_dirty = true;
-        cluster.adoptions.local = Some(Phase::Deciding);
+        cluster.enter_adoption_phase(Phase::Deciding);
     }
 }

@@ -13,7 +13,7 @@ use crate::agreement::message::{Known, Notice, PeerMessage, applied_position};
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::resources::Resources;
-use crate::resources::merged::merged_words;
+use crate::resources::merged::{can_merge, merged_words};
 use crate::{Output, Severity};
 use hearth_cib::{ATTRIBUTES_FROM, Record, ResourceState};
 use hearth_executor::LocalState;
@@ -90,11 +90,11 @@ impl Notices {
         (run, number): (Incarnation, u64),
         known: Option<Known>,
     ) {
-        let is_it = |asked: &&mut Asked| run == cluster.incarnation && asked.notice.number == number;
+        let is_it = |asked: &&mut Asked| run == cluster.incarnation() && asked.notice.number == number;
         if let Some(asked) = self.asked.iter_mut().find(is_it)
             && asked.missing.as_mut().is_some_and(|missing| missing.remove(from).is_some())
         {
-            asked.answers = (asked.answers.0.max(known), cluster.last_wake_at);
+            asked.answers = (asked.answers.0.max(known), cluster.last_wake_at());
         }
     }
 
@@ -122,7 +122,7 @@ fn operation(resource: &ResourceId, action: OpAction) -> &'static str {
 fn copies<'a>(cluster: &Cluster, record: &'a Record, of: &str) -> Vec<(&'a NodeName, bool, bool)> {
     let runs = |id: &ResourceId, node: &NodeName| {
         let state = record.states.get(&(id.clone(), node.clone()));
-        let is_there = *node == cluster.local || cluster.members.is_alive(node);
+        let is_there = *node == *cluster.local() || cluster.members().is_alive(node);
         is_there
             && record.flag(id, node).is_some()
             && matches!(
@@ -155,7 +155,7 @@ impl Resources {
         let words = self.words(cluster, &resource, action);
         let notices = &mut self.notices;
         notices.number += 1;
-        let (run, number, node) = (cluster.incarnation, notices.number, cluster.local.clone());
+        let (run, number, node) = (cluster.incarnation(), notices.number, cluster.local().clone());
         let notice = Notice { run, number, of, operation: operation.to_owned(), node, is_done, words, known: None };
         if !is_done {
             // What it waited for before is not to be done any more.
@@ -167,8 +167,8 @@ impl Resources {
 
     /// What the agent of a copy is told of all of them, by the state before that operation.
     fn words(&self, cluster: &Cluster, resource: &ResourceId, action: OpAction) -> Vec<String> {
-        let Some(record) = cluster.ledger.record() else { return Vec::new() };
-        let (of, own, operation) = (plain_name(resource.as_str()).0, &cluster.local, operation(resource, action));
+        let Some(record) = cluster.ledger().record() else { return Vec::new() };
+        let (of, own, operation) = (plain_name(resource.as_str()).0, cluster.local(), operation(resource, action));
         let copies = copies(cluster, record, of);
         let ran = |node: &NodeName, runs: bool| if node == own { operation != "start" } else { runs };
         let demoted = self.notices.demoted.get(of).filter(|_| operation == "promote");
@@ -182,7 +182,8 @@ impl Resources {
         // they are to repair themselves.
         let copy = ResourceId::from(copy_name(of, own.as_str()));
         let failed = self.executor.local_state(&copy) == LocalState::Failed;
-        let again = cluster.shutdown.is_none() && record.wants(&copy, own).is_some() && (operation == "stop" || failed);
+        let again =
+            cluster.shutdown().is_none() && record.wants(&copy, own).is_some() && (operation == "stop" || failed);
         let does = |node: &NodeName, what: &str| {
             let begins = again && matches!((operation, what), ("stop", "start") | ("demote", "promote"));
             (node == own && (operation == what || begins)) || (what == "demote" && demoted == Some(node))
@@ -283,7 +284,7 @@ impl Resources {
                 self.notices.held.push(first);
                 continue;
             }
-            let (merged, rest) = due.into_iter().partition(|held| held.notice.can_merge_with(&first.notice));
+            let (merged, rest) = due.into_iter().partition(|held| can_merge(&held.notice, &first.notice));
             due = rest;
             let batch = [first].into_iter().chain::<VecDeque<Held>>(merged).map(|held| (held.from, held.notice));
             self.hear(cluster, agreement, fx, batch.collect());
@@ -300,10 +301,10 @@ impl Resources {
         at: usize,
     ) -> bool {
         let mut asked = self.notices.asked[at].clone();
-        let speaks = cluster.ledger.record().is_some_and(|record| record.wire_version >= ATTRIBUTES_FROM);
-        let run_of = |node: &NodeName| match *node == cluster.local {
-            true => Some(cluster.incarnation),
-            false => cluster.members.peer(node).filter(|peer| speaks && peer.is_alive())?.incarnation,
+        let speaks = cluster.ledger().record().is_some_and(|record| record.wire_version >= ATTRIBUTES_FROM);
+        let run_of = |node: &NodeName| match *node == *cluster.local() {
+            true => Some(cluster.incarnation()),
+            false => cluster.members().peer(node).filter(|peer| speaks && peer.is_alive())?.incarnation,
         };
         let is_new = asked.missing.is_none();
         if is_new {
@@ -313,23 +314,23 @@ impl Resources {
             asked.notice.known = applied_position(cluster);
         }
         let mut missing = asked.missing.take().unwrap_or_else(|| {
-            let copies = cluster.ledger.record().map(|record| copies(cluster, record, &asked.notice.of));
-            let runs = copies.into_iter().flatten().filter(|(node, runs, _)| *runs || **node == cluster.local);
+            let copies = cluster.ledger().record().map(|record| copies(cluster, record, &asked.notice.of));
+            let runs = copies.into_iter().flatten().filter(|(node, runs, _)| *runs || **node == *cluster.local());
             runs.filter_map(|(node, ..)| Some((node.clone(), run_of(node)?))).collect()
         });
         missing.retain(|node, run| run_of(node) == Some(*run) && now < asked.since + LONGEST);
         if is_new || asked.said_at + REPEAT <= now {
             asked.said_at = now;
-            for node in missing.keys().filter(|node| **node != cluster.local) {
+            for node in missing.keys().filter(|node| **node != *cluster.local()) {
                 agreement.send_to(cluster, node, &PeerMessage::Notice(Box::new(asked.notice.clone())));
             }
         }
-        let own = missing.contains_key(&cluster.local) && is_new;
+        let own = missing.contains_key(cluster.local()) && is_new;
         let notice = asked.notice.clone();
         asked.missing = Some(missing);
         self.notices.asked[at] = asked;
         if own {
-            self.notices.take_notice(now, &cluster.local, notice);
+            self.notices.take_notice(now, cluster.local(), notice);
             self.go_on_with_held(cluster, agreement, fx, now);
         }
         let Asked { missing, answers: (known, last_at), .. } = &self.notices.asked[at];
@@ -345,9 +346,9 @@ impl Resources {
             "promote" if notice.is_done => drop(self.notices.demoted.remove(&notice.of)),
             _ => {}
         }
-        let id = ResourceId::from(copy_name(&notice.of, cluster.local.as_str()));
+        let id = ResourceId::from(copy_name(&notice.of, cluster.local().as_str()));
         let runs = matches!(self.executor.local_state(&id), LocalState::Started | LocalState::Failed);
-        let spec = cluster.ledger.record().and_then(|record| record.spec(&id)).filter(|_| runs);
+        let spec = cluster.ledger().record().and_then(|record| record.spec(&id)).filter(|_| runs);
         let is_new = |(from, it): &(NodeName, Notice)| {
             spec.is_some() && !self.notices.answered.contains(&(from.clone(), it.run, it.number))
         };
@@ -394,7 +395,7 @@ impl Resources {
                 now,
                 Severity::Warning,
                 "notify-failed",
-                copy_name(&notice.of, cluster.local.as_str()),
+                copy_name(&notice.of, cluster.local().as_str()),
                 text,
             );
         }
@@ -407,7 +408,7 @@ impl Resources {
 impl Notices {
     fn answer(&mut self, cluster: &Cluster, agreement: &mut Agreement, to: &NodeName, notice: &Notice) {
         let (run, number, known) = (notice.run, notice.number, applied_position(cluster));
-        if *to == cluster.local {
+        if *to == *cluster.local() {
             return self.take_answer(cluster, to, (run, number), known);
         }
         let answer = (to.clone(), run, number);

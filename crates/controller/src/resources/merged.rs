@@ -8,23 +8,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const PREFIX: &str = "CRM_meta_notify_";
 
-impl Notice {
-    /// Returns true if one call of the agent can deliver both. Agents take a demotion and a promotion for one switch, so those
-    /// stay apart.
-    pub(super) fn can_merge_with(&self, other: &Notice) -> bool {
-        (&self.of, &self.operation, self.is_done) == (&other.of, &other.operation, other.is_done)
-            && matches!(self.operation.as_str(), "start" | "stop")
-    }
+/// Returns true if one call of the agent can deliver both. Agents take a demotion and a promotion for one switch, so those
+/// stay apart.
+pub(super) fn can_merge(one: &Notice, other: &Notice) -> bool {
+    (&one.of, &one.operation, one.is_done) == (&other.of, &other.operation, other.is_done)
+        && matches!(one.operation.as_str(), "start" | "stop")
+}
 
-    /// Returns the instances in one list, each with its number and node.
-    fn list(&self, name: &str) -> impl Iterator<Item = (usize, (&str, &str))> {
-        let values = |kind: &str| {
-            let prefix = format!("{PREFIX}{name}_{kind}=");
-            self.words.iter().find_map(|word| word.strip_prefix(&prefix)).unwrap_or_default().split_whitespace()
-        };
-        let number = |id: &str| id.rsplit(':').next().and_then(|number| number.parse().ok()).unwrap_or(0);
-        values("resource").zip(values("uname")).map(move |instance| (number(instance.0), instance))
-    }
+/// Returns the instances in one list, each with its number and node.
+fn list<'a>(notice: &'a Notice, name: &str) -> impl Iterator<Item = (usize, (&'a str, &'a str))> {
+    let values = |kind: &str| {
+        let prefix = format!("{PREFIX}{name}_{kind}=");
+        notice.words.iter().find_map(|word| word.strip_prefix(&prefix)).unwrap_or_default().split_whitespace()
+    };
+    let number = |id: &str| id.rsplit(':').next().and_then(|number| number.parse().ok()).unwrap_or(0);
+    values("resource").zip(values("uname")).map(move |instance| (number(instance.0), instance))
 }
 
 /// Returns the agent's arguments for notifications that can be merged, oldest first. They describe the state before all of the
@@ -35,9 +33,9 @@ pub(super) fn merged_words(notices: &[&Notice]) -> Vec<String> {
     let merge = |word: &String| {
         let (key, _) = word.split_once('=')?;
         let (name, kind) = key.strip_prefix(PREFIX)?.split_once('_')?;
-        let mut all: BTreeMap<_, _> = newest.list(name).filter(|(_, (_, node))| !actors.contains(node)).collect();
+        let mut all: BTreeMap<_, _> = list(newest, name).filter(|(_, (_, node))| !actors.contains(node)).collect();
         for notice in notices {
-            all.extend(notice.list(name).filter(|(_, (_, node))| *node == notice.node.as_str()));
+            all.extend(list(notice, name).filter(|(_, (_, node))| *node == notice.node.as_str()));
         }
         let values: Vec<&str> = all.into_values().map(|(id, node)| if kind == "uname" { node } else { id }).collect();
         // Agents recognise an empty list by a blank.

@@ -5,6 +5,7 @@ pub(crate) mod adoption;
 pub(crate) mod copies;
 mod merged;
 pub(crate) mod node_attributes;
+mod progress;
 
 use crate::Severity;
 use crate::alerts::facts::alert_local_failure;
@@ -24,39 +25,106 @@ use std::collections::{BTreeMap, BTreeSet};
 /// What runs here, what the executor was told, and what the DC still has to hear of it.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Resources {
-    pub executor: Executor,
-    pub told_rights: Option<Rights>,
-    pub told_wire: BTreeMap<ResourceId, (bool, Option<String>)>,
-    pub needs_wire: BTreeSet<ResourceId>,
-    pub waiting: BTreeMap<ResourceId, String>,
+    executor: Executor,
+    told_rights: Option<Rights>,
+    told_wire: BTreeMap<ResourceId, (bool, Option<String>)>,
+    needs_wire: BTreeSet<ResourceId>,
+    waiting: BTreeMap<ResourceId, String>,
     /// Whether this run has told the record that everything was probed.
-    pub probes_done: bool,
-    pub resend_at: Timestamp,
+    probes_done: bool,
+    resend_at: Timestamp,
     /// The DC that reports were last sent to.
-    pub last_dc: Option<NodeName>,
+    last_dc: Option<NodeName>,
     /// For which epoch this run has said that it keeps things only by its lease.
-    pub leased_said: Option<EpochName>,
+    leased_said: Option<EpochName>,
     /// What this run has said of its watchdog, and to which epoch under which admission.
     #[serde(default)]
-    pub watched_said: Option<(EpochName, Admission, Option<u32>)>,
+    watched_said: Option<(EpochName, Admission, Option<u32>)>,
     /// What the executor works by while this node has no epoch: nothing is wanted.
-    pub shadow: Option<Record>,
+    shadow: Option<Record>,
     /// Everything that the shadow record names was probed.
-    pub shadow_probed: bool,
-    pub guarded: Vec<ResourceSpec>,
-    pub guard_dirty: bool,
+    shadow_probed: bool,
+    guarded: Vec<ResourceSpec>,
+    guard_dirty: bool,
     /// What agents have told and the record does not show yet.
     #[serde(default)]
-    pub attributes: Told,
+    attributes: Told,
     /// What copies hear of each other.
     #[serde(default)]
-    pub notices: Notices,
+    notices: Notices,
     /// Since when this node has had no quorum. Only kept for a cluster with resources.crm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     without_quorum_since: Option<Timestamp>,
     /// When it last had none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     without_quorum_at: Option<Timestamp>,
+}
+
+/// Read access for the other parts.
+impl Resources {
+    pub(crate) fn attributes(&self) -> &Told {
+        &self.attributes
+    }
+
+    pub(crate) fn executor(&self) -> &Executor {
+        &self.executor
+    }
+
+    pub(crate) fn guard_dirty(&self) -> bool {
+        self.guard_dirty
+    }
+
+    pub(crate) fn guarded(&self) -> &[ResourceSpec] {
+        &self.guarded
+    }
+
+    pub(crate) fn last_dc(&self) -> Option<&NodeName> {
+        self.last_dc.as_ref()
+    }
+
+    pub(crate) fn leased_said(&self) -> Option<&EpochName> {
+        self.leased_said.as_ref()
+    }
+
+    pub(crate) fn needs_wire(&self) -> &BTreeSet<ResourceId> {
+        &self.needs_wire
+    }
+
+    pub(crate) fn notices(&self) -> &Notices {
+        &self.notices
+    }
+
+    pub(crate) fn probes_done(&self) -> bool {
+        self.probes_done
+    }
+
+    pub(crate) fn resend_at(&self) -> Timestamp {
+        self.resend_at
+    }
+
+    pub(crate) fn shadow(&self) -> Option<&Record> {
+        self.shadow.as_ref()
+    }
+
+    pub(crate) fn shadow_probed(&self) -> bool {
+        self.shadow_probed
+    }
+
+    pub(crate) fn told_rights(&self) -> Option<Rights> {
+        self.told_rights
+    }
+
+    pub(crate) fn told_wire(&self) -> &BTreeMap<ResourceId, (bool, Option<String>)> {
+        &self.told_wire
+    }
+
+    pub(crate) fn waiting(&self) -> &BTreeMap<ResourceId, String> {
+        &self.waiting
+    }
+
+    pub(crate) fn watched_said(&self) -> Option<&(EpochName, Admission, Option<u32>)> {
+        self.watched_said.as_ref()
+    }
 }
 
 /// For how many deadtimes a restart waits for other nodes while nothing can be agreed.
@@ -94,13 +162,13 @@ pub(crate) fn executor_policy(cluster: &Cluster) -> Policy {
 
 /// What a resource does follows from what was decided for its group.
 pub(crate) fn cause_of(cluster: &Cluster, fx: &Effects, resource: Option<&ResourceId>) -> Option<crate::EventId> {
-    let record = cluster.ledger.record()?;
+    let record = cluster.ledger().record()?;
     let (group, _) = record.model.resource(resource?)?;
     fx.events.latest_of(group.id.as_str())
 }
 
 pub(crate) fn note_executor(fx: &mut Effects, cluster: &Cluster, now: Timestamp, mut note: hearth_executor::Note) {
-    if note.kind == NoteKind::FoundRunning && cluster.adoptions.is_under_way() {
+    if note.kind == NoteKind::FoundRunning && cluster.adoptions().is_under_way() {
         (note.kind, note.text) = (NoteKind::Adopted, "found running; it is left running for adoption".into());
     }
     alert_local_failure(&mut fx.alerts, cluster, now, &note);
@@ -126,11 +194,11 @@ pub(crate) fn note_executor(fx: &mut Effects, cluster: &Cluster, now: Timestamp,
         NoteKind::AddressExpired => (Severity::Warning, "address-expired"),
         NoteKind::RightsEnded => (Severity::Error, "rights-ended"),
     };
-    let subject = note.resource.as_ref().map_or_else(|| cluster.local.to_string(), ToString::to_string);
+    let subject = note.resource.as_ref().map_or_else(|| cluster.local().to_string(), ToString::to_string);
     let mut text = match &note.resource {
         // The cause says who goes on instead.
-        None if note.kind == NoteKind::RightsEnded && cluster.ledger.has_no_epoch() => {
-            format!("{} may serve nothing until it is let in again: addresses are taken away at once", cluster.local)
+        None if note.kind == NoteKind::RightsEnded && cluster.ledger().has_no_epoch() => {
+            format!("{} may serve nothing until it is let in again: addresses are taken away at once", *cluster.local())
         }
         Some(resource) => format!("{resource}: {}", note.text),
         None => note.text,
@@ -141,7 +209,7 @@ pub(crate) fn note_executor(fx: &mut Effects, cluster: &Cluster, now: Timestamp,
     let before = fx.events.set_cause(None);
     let cause = before.or_else(|| cause_of(cluster, fx, note.resource.as_ref()));
     // What was decided before this run began follows from what this node has learned since (section 8).
-    let cause = cause.or_else(|| fx.events.latest_of(cluster.local.as_str()));
+    let cause = cause.or_else(|| fx.events.latest_of(cluster.local().as_str()));
     fx.events.set_cause(cause);
     fx.events.note(now, severity, name, subject, text);
     fx.events.set_cause(before);
@@ -150,7 +218,7 @@ pub(crate) fn note_executor(fx: &mut Effects, cluster: &Cluster, now: Timestamp,
 impl Resources {
     /// A wire that was silent is not any more once nobody has asked for a while: nothing is taken on that word (R-TAKE-6).
     pub(crate) fn take_back_silence(&mut self, cluster: &Cluster, now: Timestamp, orders: &mut Vec<ExecutorOutput>) {
-        if self.told_wire.is_empty() || cluster.connectivity.wire.is_asked(now, cluster.silence()) {
+        if self.told_wire.is_empty() || cluster.connectivity().wire.is_asked(now, cluster.silence()) {
             return;
         }
         for (resource, (told, _)) in self.told_wire.iter_mut().filter(|(_, (clear, _))| *clear) {
@@ -170,8 +238,8 @@ impl Resources {
 
     /// Returns this node's circumstances as an input, unless the executor has them.
     pub(crate) fn new_context(&self, cluster: &Cluster, awaits_files: bool) -> Option<ExecutorInput<'static>> {
-        let is_releasing = cluster.shutdown.is_some() || cluster.ledger.record().is_none();
-        let context = Context { is_releasing, awaits_files, is_adopting: cluster.adoptions.is_under_way() };
+        let is_releasing = cluster.shutdown().is_some() || cluster.ledger().record().is_none();
+        let context = Context { is_releasing, awaits_files, is_adopting: cluster.adoptions().is_under_way() };
         (context != self.executor.context()).then_some(ExecutorInput::Context(context))
     }
 
@@ -182,15 +250,15 @@ impl Resources {
         }
         self.without_quorum_since = (!cluster.has_quorum()).then(|| self.without_quorum_since.unwrap_or(now));
         self.without_quorum_at = self.without_quorum_since.map(|_| now).or(self.without_quorum_at);
-        let timeout = cluster.config.cluster.timing.deadtime * AGREEMENT_DEADTIMES;
+        let timeout = cluster.config().cluster.timing.deadtime * AGREEMENT_DEADTIMES;
         let is_settled = self.without_quorum_at.is_none_or(|at| now.since(at) >= timeout);
         let can_agree = self.without_quorum_since.is_none_or(|since| now.since(since) < timeout);
         let responds = |name: &NodeName| can_agree && cluster.is_there(name) && !cluster.says_it_cannot_write(name);
         let incarnation = |name: &NodeName| {
             // A node that only the others hear is known from the cluster state alone. When a quorum has just returned,
             // that state is from before the outage, so the node's present run is unknown.
-            let heard = cluster.members.peer(name).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation);
-            let recorded = || Some(cluster.ledger.record()?.nodes.get(name)?.incarnation);
+            let heard = cluster.members().peer(name).filter(|peer| peer.is_alive()).and_then(|peer| peer.incarnation);
+            let recorded = || Some(cluster.ledger().record()?.nodes.get(name)?.incarnation);
             heard.or_else(|| if is_settled { recorded() } else { Some(Incarnation::default()) })
         };
         let peers =
@@ -219,8 +287,8 @@ impl Resources {
     /// For which addresses the executor waits until the wire is silent.
     pub(crate) fn take_wire_wish(&mut self, cluster: &mut Cluster, resources: BTreeSet<ResourceId>) {
         self.told_wire.retain(|resource, _| resources.contains(resource));
-        cluster.connectivity.wire.is_needed(&resources);
-        self.needs_wire = &resources | &cluster.connectivity.wire.just_taken();
+        cluster.connectivity_mut().wire.is_needed(&resources);
+        self.needs_wire = &resources | &cluster.connectivity().wire.just_taken();
     }
 
     /// What a resource waits for; none: for nothing any more.
@@ -233,7 +301,7 @@ impl Resources {
 
     /// What is here was asked for once more: nobody has answered.
     pub(crate) fn forget_silent_wire(&mut self, cluster: &mut Cluster, now: Timestamp) {
-        for resource in cluster.connectivity.wire.asked_enough(now) {
+        for resource in cluster.connectivity_mut().wire.asked_enough(now) {
             if !self.told_wire.contains_key(&resource) {
                 self.needs_wire.remove(&resource);
             }
@@ -252,5 +320,17 @@ impl Resources {
     pub(crate) fn wait_views(&self) -> Vec<WaitView> {
         let waiting = self.waiting.iter();
         waiting.map(|(id, reason)| WaitView { resource: id.to_string(), reason: reason.clone() }).collect()
+    }
+
+    pub(crate) fn executor_mut(&mut self) -> &mut Executor {
+        &mut self.executor
+    }
+
+    pub(crate) fn attributes_mut(&mut self) -> &mut Told {
+        &mut self.attributes
+    }
+
+    pub(crate) fn notices_mut(&mut self) -> &mut Notices {
+        &mut self.notices
     }
 }

@@ -122,12 +122,12 @@ impl Told {
 
     /// None: nothing waits, or an older daemon could not read it.
     fn record_with_attributes<'a>(&self, cluster: &'a Cluster) -> Option<&'a Record> {
-        cluster.ledger.record().filter(|record| record.wire_version >= ATTRIBUTES_FROM && !self.waiting.is_empty())
+        cluster.ledger().record().filter(|record| record.wire_version >= ATTRIBUTES_FROM && !self.waiting.is_empty())
     }
 
     /// All attributes as this node knows them: by the record, and by what it has heard since.
     pub(crate) fn attributes(&self, cluster: &Cluster) -> Vec<AttributeView> {
-        let agreed = cluster.ledger.record().into_iter().flat_map(|record| record.attributes.iter());
+        let agreed = cluster.ledger().record().into_iter().flat_map(|record| record.attributes.iter());
         let mut all: BTreeMap<(AttributeOf, String), (String, bool)> =
             agreed.map(|(of, name, value)| ((shown(of), name.to_owned()), (value.to_owned(), false))).collect();
         for Waiting { change, .. } in &self.waiting {
@@ -139,7 +139,7 @@ impl Told {
             }
         }
         // What a node kept in memory is gone with it.
-        let is_there = |node: &NodeName| *node == cluster.local || cluster.members.is_alive(node);
+        let is_there = |node: &NodeName| *node == *cluster.local() || cluster.members().is_alive(node);
         for (node, private) in self.private.iter().filter(|(node, _)| is_there(node)) {
             let key = |name: &String| (AttributeOf::Private { node: node.to_string() }, name.clone());
             all.extend(private.iter().map(|(name, value)| (key(name), (value.clone(), false))));
@@ -174,7 +174,7 @@ impl Told {
         if name.is_empty() || name.len().max(value.as_ref().map_or(0, String::len)) > ATTRIBUTE_BYTES {
             return Err(format!("an attribute has a name, and at most {ATTRIBUTE_BYTES} bytes"));
         }
-        let known = cluster.config.cluster.nodes.iter();
+        let known = cluster.config().cluster.nodes.iter();
         let holder = holder(&of);
         let node = match (&of, &holder) {
             (AttributeOf::Private { node }, _) => Some(NodeName::new(node)),
@@ -184,20 +184,20 @@ impl Told {
             return Err(format!("there is no node {node}"));
         }
         let Some(of) = holder else {
-            let node = node.unwrap_or_else(|| cluster.local.clone());
+            let node = node.unwrap_or_else(|| cluster.local().clone());
             let private = self.private.entry(node).or_default();
             match value {
                 Some(value) if private.len() < WAITING_MAX => drop(private.insert(name, value)),
                 Some(_) => return Err("there are too many private attributes".to_owned()),
                 None => drop(private.remove(&name)),
             }
-            for peer in cluster.config.cluster.nodes.clone() {
+            for peer in cluster.config().cluster.nodes.clone() {
                 self.share_private(cluster, agreement, &peer);
             }
             return Ok(());
         };
         let waits = self.waiting.iter().any(|it| it.change.of == of && it.change.name == name);
-        let record = cluster.ledger.record();
+        let record = cluster.ledger().record();
         if !waits && record.is_some_and(|record| record.attributes.get(&of, &name) == value.as_deref()) {
             return Ok(());
         }
@@ -210,8 +210,8 @@ impl Told {
 
     /// Tells another node what the agents of this one keep in memory alone.
     pub(crate) fn share_private(&self, cluster: &Cluster, agreement: &mut Agreement, peer: &NodeName) {
-        let is_read = cluster.ledger.record().is_some_and(|record| record.wire_version >= ATTRIBUTES_FROM);
-        if let Some(own) = self.private.get(&cluster.local).filter(|_| is_read && *peer != cluster.local).cloned() {
+        let is_read = cluster.ledger().record().is_some_and(|record| record.wire_version >= ATTRIBUTES_FROM);
+        if let Some(own) = self.private.get(cluster.local()).filter(|_| is_read && *peer != *cluster.local()).cloned() {
             agreement.send_to(cluster, peer, &PeerMessage::Private(own));
         }
     }
@@ -220,8 +220,8 @@ impl Told {
     /// before it.
     pub(crate) fn tell_attributes(&mut self, cluster: &mut Cluster, agreement: &mut Agreement, now: Timestamp) {
         let Some(record) = self.record_with_attributes(cluster).cloned() else { return };
-        let local = &cluster.local;
-        let applied = record.attributes.said_by(local, cluster.incarnation);
+        let local = cluster.local();
+        let applied = record.attributes.said_by(local, cluster.incarnation());
         self.waiting.retain_mut(|it| {
             let AttributeChange { of, name, value } = &it.change;
             let shows = record.attributes.get(of, name) == value.as_deref();
@@ -245,7 +245,7 @@ impl Told {
             }
         }
         (self.said, self.said_at) = (changes.clone(), now);
-        let (node, incarnation, number) = (cluster.local.clone(), cluster.incarnation, self.number);
+        let (node, incarnation, number) = (cluster.local().clone(), cluster.incarnation(), self.number);
         agreement.submit(cluster, vec![Entry::Attributes { node, incarnation, number, changes }]);
     }
 }

@@ -1,0 +1,47 @@
+//! Replaces the configuration of a running node.
+
+use super::Cluster;
+use crate::cluster::node_list::{founders, member_params};
+use hearth_config::Config;
+use hearth_types::{NodeName, Timestamp};
+
+impl Cluster {
+    /// Installs a new configuration, and returns the previous one.
+    pub(crate) fn replace_config(&mut self, now: Timestamp, config: Config) -> Config {
+        self.digest = hearth_config::digest(&config);
+        self.connectivity.reconfigure(&config, self.digest.1);
+        if self.connectivity.scripts.says_anywhere {
+            self.digest.1 = self.connectivity.scripts.anywhere;
+        }
+        let before = std::mem::replace(&mut self.config, config);
+        // They hold until the agents of the new files have answered.
+        self.config.cluster.fencing.advised = before.cluster.fencing.advised.clone();
+        self.members.reconfigure(member_params(&self.config, self.incarnation));
+        self.ledger.reconfigure(founders(&self.config), self.digest.0);
+        self.next_keepalive_at = now;
+        before
+    }
+
+    /// Forgets the nodes that were listed `before` and no longer are.
+    pub(crate) fn on_list_changed(&mut self, now: Timestamp, before: &[NodeName]) {
+        let after = &self.config.cluster.nodes;
+        self.unlisted.changed_at = now;
+        if after.len() == 2 {
+            // Silence under the rules of a larger cluster is no evidence for a takeover by those of a pair.
+            self.members.listen_anew(now);
+        }
+        for name in before.iter().filter(|name| !after.contains(name)) {
+            self.leaving.remove(name);
+            self.peer_addresses.remove(name);
+            self.wire_versions.forget_peer(name);
+        }
+    }
+
+    /// Records the timeouts that the metadata of the fence agents advise.
+    pub(crate) fn set_advised_timeouts(
+        &mut self,
+        advised: std::collections::BTreeMap<String, hearth_config::ActionTimeouts>,
+    ) {
+        self.config.cluster.fencing.advised = advised;
+    }
+}
