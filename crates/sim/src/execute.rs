@@ -107,6 +107,8 @@ impl World {
             Output::ReplyLater { token, reply, more } => self.answered(node, token, reply.get().clone(), more),
             Output::Plan { number, .. } => self.plan(node, number),
             Output::Event(event) => self.take_event(node, event),
+            // The simulator commits no versions: tests/cable covers them with real files.
+            Output::InstallVersion { .. } | Output::FromPeer { .. } => {}
             Output::Halt { .. } => {
                 machine.halted = true;
                 machine.absent_since = Some(now);
@@ -272,6 +274,9 @@ impl World {
             && machine.kernel.running.get(&op.spec.id).is_some_and(|it| it.expires.is_some())
         {
             self.push(ms(500), What::Expire { node, resource: op.spec.id.clone() });
+        }
+        if matches!(outcome, OpOutcome::Failed { code: Some(_), .. } | OpOutcome::TimedOut { .. }) {
+            self.site.failed_agents.insert(op.spec.id.clone());
         }
         self.see(&Seen::OpEnded { node, op: &op, outcome: &outcome });
         if self.site.mutant == Some(Mutant::TrustsEachTime) && op.action == OpAction::Start && outcome != OpOutcome::Ok

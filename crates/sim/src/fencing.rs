@@ -118,6 +118,8 @@ impl World {
             self.tell(format!("{one} orders the power switch of {other}"));
         }
         let mode = self.site.machines[target].switch;
+        let is_secretly_slow = self.site.mutant == Some(Mutant::SwitchesActLate) && mode == SwitchMode::Works;
+        let mode = if is_secretly_slow { SwitchMode::Slow } else { mode };
         let acts_in = match mode {
             SwitchMode::Works | SwitchMode::SaysLate => Some(ms(100)),
             SwitchMode::Slow => Some(ms(5000)),
@@ -165,6 +167,7 @@ impl World {
     pub(crate) fn fenced(&mut self, node: usize) {
         excuse::turned_off(&mut self.site, node);
         if self.site.machines[node].powered {
+            self.see(&Seen::SwitchedOff { node });
             self.switched(node);
         } else {
             self.site.machines[node].switching -= 1;

@@ -1,4 +1,5 @@
-//! Everything heals, and people do what status tells them to: then a cluster must come to rest.
+//! Every fault is repaired, and the cluster must then recover. An operator does only what the manual asks for: `hearth clear`
+//! for an agent that has really failed, `hearth reload` for files that were changed, and `confirm-off` for a node that stays off.
 
 use crate::act::{Act, SwitchMode};
 use crate::check;
@@ -9,15 +10,19 @@ use crate::shared::PathMode;
 use crate::site::Site;
 use crate::swarm::{HEALED_WITHIN, Run};
 use crate::world::World;
-use hearth_types::NodeName;
+use hearth_control::Request;
+use hearth_types::{GroupSpec, NodeName, ResourceId};
 use hearth_wire::NEWEST_VERSION;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// For how long that must hold before it is believed.
 const HOLDS_FOR: Duration = ms(1_500);
 
-/// Everything heals; a person starts what does not run and clears failures. Then it must come to rest. The error is the
-/// obligation that is still open.
+/// The operator confirms no node off during this many steps of 100 ms, so that the checkers judge the automatic failover.
+const UNATTENDED_STEPS: usize = 50;
+
+/// Repairs every fault, and waits for the cluster to recover. The error is the obligation that is still open.
 pub(crate) fn heal(world: &mut World, lost: &[usize], quiet: Option<Duration>) -> Result<(), String> {
     repair(world, lost);
     let end = world.site.now + HEALED_WITHIN;
@@ -46,21 +51,39 @@ pub(crate) fn heal(world: &mut World, lost: &[usize], quiet: Option<Duration>) -
         if round % 10 == 5 {
             end_what_nobody_knows(world);
         }
-        if round % 10 == 7 {
+        if round % 10 == 7 && round > UNATTENDED_STEPS {
             say_who_is_off(world, lost, round / 10);
         }
         let node = round / 10 % world.site.machines.len();
         if round % 10 == 0 {
-            world.site.cleared_at = Some(world.site.now);
-            world.request(node, hearth_control::Request::Clear { resource: None });
-        }
-        if round % 40 == 0 {
-            // Its files may be newer than the record that it found; status says so, and a person reads it.
-            let variant = world.site.machines[node].variant;
-            world.reload(node, variant);
+            clear_failed_agents(world, node);
+            reload_changed_files(world, node);
         }
     }
     Err(pending(&world.site).unwrap_or_else(|| "it was well only for a moment".to_owned()))
+}
+
+/// Runs `hearth clear` on `node` for each resource whose agent has failed or lied, and that the cluster counts as failed.
+fn clear_failed_agents(world: &mut World, node: usize) {
+    let site = &world.site;
+    let Some(record) = site.machines[node].controller.as_ref().and_then(|it| it.record()) else { return };
+    let failed = record.failures.keys().map(|(resource, ..)| resource);
+    let is_faulty = |id: &&ResourceId| site.failed_agents.contains(*id) || site.excuse.misleads(id);
+    let faulty: BTreeSet<ResourceId> = failed.filter(is_faulty).cloned().collect();
+    for resource in faulty {
+        world.site.cleared_at = Some(world.site.now);
+        world.request(node, Request::Clear { resource: Some(resource.to_string()) });
+    }
+}
+
+/// Runs `hearth reload` on `node` if its files were changed while the cluster could not accept that.
+fn reload_changed_files(world: &mut World, node: usize) {
+    let machine = &world.site.machines[node];
+    let record = machine.controller.as_ref().and_then(|it| it.record());
+    let ids = |groups: &[GroupSpec]| groups.iter().map(|group| group.id.clone()).collect::<Vec<_>>();
+    if record.is_some_and(|record| ids(&record.model.groups) != ids(&machine.config.resources.groups)) {
+        world.act(&Act::Reload(node, machine.variant));
+    }
 }
 
 /// What is still to be done; a disk that hung ends what it has begun in its own time.

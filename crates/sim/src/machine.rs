@@ -242,6 +242,12 @@ impl Machine {
         self.controller.is_some() && self.stands()
     }
 
+    /// Returns true if this node is a member of an epoch, and has heard `other` in one since it booted.
+    pub fn has_been_member_with(&self, other: usize) -> bool {
+        let has_heard = self.heard_since_boot & self.told_epoch & (1 << other) != 0;
+        has_heard && self.stated.as_ref().is_some_and(|stated| stated.admitted)
+    }
+
     /// Nothing stops its processes.
     pub fn stands(&self) -> bool {
         !self.frozen && self.paused.is_none()

@@ -61,6 +61,12 @@ pub enum Mutant {
     EpochsAreOld,
     /// What a fence device is told to do counts as done before it answers.
     FencesUnconfirmed,
+    /// The end of one daemon restarts a service, wherever that runs.
+    RestartsForPeer,
+    /// The daemons of an unfenced pair wait for an operator.
+    NeverTakesOver,
+    /// Power switches that count as working act after their timeout, in the peer's turn.
+    SwitchesActLate,
     /// A node of a pair may fence as soon as it has booted: its token is that of the boot before.
     FencesWithoutToken,
     /// A machine is taken out of the list while it serves: nobody is asked.

@@ -7,6 +7,7 @@ use crate::layout::{ms, us};
 use crate::mutant::Mutant;
 use crate::queue::What;
 use crate::world::World;
+use hearth_control::{Request, ResourceAction};
 use hearth_controller::Input;
 use hearth_types::Timestamp;
 use std::time::Duration;
@@ -37,6 +38,10 @@ impl World {
             }
             self.close_watchdog(node);
             self.log(Fact::DaemonKilled(node));
+            if self.site.mutant == Some(Mutant::RestartsForPeer) {
+                let restart = Request::Resource { action: ResourceAction::Restart, name: "log".into(), wait: false };
+                self.request((node + 1) % self.site.machines.len(), restart);
+            }
         }
     }
 
@@ -235,7 +240,10 @@ impl World {
         if machine.powered && machine.paused.is_none() {
             machine.paused = Some(now);
             machine.ask_deadline();
-            self.site.excuse.overlooks(node);
+            // A fence device covers a paused guest of a pair, which takes over only after the fence.
+            if !(self.site.is_pair() && self.site.layout.stonith) {
+                self.site.excuse.overlooks(node);
+            }
         }
     }
 

@@ -43,7 +43,9 @@ pub struct Site {
     pub excuse: Excuse,
     /// By token.
     pub orders: BTreeMap<u64, Order>,
-    /// When somebody last cleared all failures, while everything heals.
+    /// Resources whose agent has really failed. Nobody can know whether it would work by now.
+    pub failed_agents: BTreeSet<ResourceId>,
+    /// When an operator last cleared failures, while everything heals.
     pub cleared_at: Option<Timestamp>,
     /// What was done, in true time.
     pub story: Vec<(Timestamp, String)>,
@@ -79,6 +81,7 @@ impl Site {
             if mutant == Some(Mutant::WitnessRuns) {
                 config.resources.witnesses.clear();
             }
+            config.cluster.permits.unfenced &= mutant != Some(Mutant::NeverTakesOver);
             if mutant == Some(Mutant::NeverForgets) {
                 config.cluster.timing.failure_timeout = None;
             }
@@ -103,6 +106,7 @@ impl Site {
             keys: None,
             layout,
             orders: BTreeMap::new(),
+            failed_agents: BTreeSet::new(),
             cleared_at: None,
             story: Vec::new(),
             mutant,

@@ -2,6 +2,7 @@
 //! rest within a bound.
 
 pub use crate::draw::draw;
+pub use crate::faults::sparse::draw as draw_sparse;
 
 use crate::act::Act;
 use crate::check::Complaint;
@@ -17,7 +18,7 @@ use std::time::Duration;
 
 /// Within this span after the last fault everything runs exactly once again. The longest chain: a stop that failed is
 /// tried again after 5 s and may take 1 s, a carrier that flapped counts as back after 4 s, a lone start waits initdead
-/// (1.5 s), a comparison of rivals takes some round trips, and a person clears failures once a second.
+/// (1.5 s), a comparison of rivals takes some round trips, and an operator clears the failures of agents once a second.
 pub const HEALED_WITHIN: Duration = ms(30_000);
 
 /// One thing to do, and how long to wait after it.

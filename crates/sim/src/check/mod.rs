@@ -18,7 +18,9 @@ mod order;
 mod overlap;
 mod put_back;
 mod quarantine;
+mod restart;
 mod shown;
+mod survivor;
 mod takeover;
 mod truth;
 mod unstopped;
@@ -106,6 +108,11 @@ pub enum Seen<'a> {
         node: usize,
         /// Whose power.
         target: usize,
+    },
+    /// A power switch carries out a fence command on a node that has power.
+    SwitchedOff {
+        /// The node.
+        node: usize,
     },
     /// An armed watchdog looks whether it is time.
     WatchdogLooks {
@@ -202,6 +209,8 @@ impl Checkers {
             Box::<quarantine::Quarantine>::default(),
             Box::<nowhere::Nowhere>::default(),
             Box::<shown::Shown>::default(),
+            Box::<restart::Restart>::default(),
+            Box::<survivor::Survivor>::default(),
         ];
         Checkers::of(all)
     }

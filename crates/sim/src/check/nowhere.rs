@@ -1,32 +1,31 @@
-//! Never nowhere: where every machine that has power hears the others and nothing is wrong with any of them but cables, an
-//! address is served as long as one that may run it has carrier for its clients. Judged by the hardware's truth: how often
-//! a port, a machine or a resource has failed may choose among several, and never leaves out the last (R-MEM-7).
+//! Never nowhere: a group runs, without an operator, whenever the nodes that are up could run it. That is judged while those
+//! nodes are healthy apart from their cables and hear each other, and docs/split-brain.md promises a failover from the nodes
+//! that are down. Past failures may choose among several nodes, but never exclude the last one (R-MEM-7).
 
 use super::{Blame, Checker, Seen};
-use crate::act::Act;
+use crate::act::{Act, SwitchMode};
 use crate::disk::DiskMode;
-use crate::layout::ms;
+use crate::layout::{Supplies, ms};
+use crate::shared::PathMode;
 use crate::site::Site;
-use hearth_types::{GroupId, GroupSpec, OpOutcome, ResourceId, Timestamp};
+use hearth_cib::Record;
+use hearth_types::{GroupId, GroupSpec, ResourceKind, ResourceSpec, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Until then somebody serves: a daemon that has just been started waits for initdead (1.5 s), a machine that is gone counts
-/// as lost after deadtime, and scripts before the address take some 100 ms each.
+/// The time within which a group must run: initdead (1.5 s) or deadtime, and about 100 ms for each script.
 const SERVED_WITHIN: Duration = ms(4000);
-/// Groups are placed in turns: how many in one, and how long it may take.
-const TURN: (usize, Duration) = (32, ms(500));
-/// Between two looks.
+/// Groups are placed in batches: the size of one, and how long it may take.
+const BATCH: (usize, Duration) = (32, ms(500));
+/// The interval between two checks.
 const EVERY: Duration = ms(100);
 
-/// Since when nobody has served what somebody could.
+/// Tracks since when each group could have been running.
 #[derive(Clone, Debug, Default)]
 pub struct Nowhere {
     next_at: Timestamp,
     since: BTreeMap<GroupId, Timestamp>,
-    /// What an agent has failed with: whether it would work by now nobody can know.
-    failed: BTreeSet<ResourceId>,
-    /// Copies of machines that are on the network.
+    /// Nodes that have a duplicate on the network.
     clones: BTreeSet<usize>,
     /// Daemons that were told to stop, by the number of their run.
     leaving: BTreeMap<usize, u64>,
@@ -49,14 +48,9 @@ impl Checker for Nowhere {
                 }
                 self.since.clear();
             }
-            Seen::OpEnded { op, outcome, .. } => {
-                if matches!(outcome, OpOutcome::Failed { code: Some(_), .. } | OpOutcome::TimedOut { .. }) {
-                    self.failed.insert(op.spec.id.clone());
-                }
-            }
             Seen::Deadline { .. } if site.now >= self.next_at => {
                 self.next_at = site.now + EVERY;
-                self.look(site, blame);
+                self.check(site, blame);
             }
             _ => {}
         }
@@ -68,24 +62,27 @@ impl Checker for Nowhere {
 }
 
 impl Nowhere {
-    fn look(&mut self, site: &Site, blame: &mut Blame<'_>) {
-        let groups = &site.layout.variants[site.machines[0].variant];
+    fn check(&mut self, site: &Site, blame: &mut Blame<'_>) {
+        let (up, down): (Vec<usize>, Vec<usize>) = site.nodes().partition(|node| site.machines[*node].powered);
+        let Some(first) = up.first().map(|node| &site.machines[*node]) else { return self.since.clear() };
+        let groups = &site.layout.variants[first.variant];
+        let is_served = |spec: &ResourceSpec| match spec.address() {
+            Some(_) => site.machines.iter().any(|machine| machine.answers_until(&spec.id) > site.now),
+            None => site.machines.iter().any(|machine| machine.kernel.runs(&spec.id)),
+        };
+        let may_run = |node: &&usize| site.layout.witness != Some(**node) && !self.leaves(site, **node);
+        let able = up.iter().filter(may_run).find(|node| site.machines[**node].carrier[0]);
         for group in groups {
-            let mut addresses = group.resources.iter().filter(|spec| spec.address().is_some());
-            let answers = |id: &ResourceId| site.machines.iter().any(|it| it.answers_until(id) > site.now);
-            let Some(down) = addresses.find(|spec| !answers(&spec.id)) else {
-                self.since.remove(&group.id);
-                continue;
-            };
-            let may = |node: &usize| site.layout.witness != Some(*node) && !self.leaves(site, *node);
-            let able = site.nodes().find(|node| site.machines[*node].carrier[0] && may(node));
-            let Some(able) = able.filter(|_| self.is_judged(site, group)) else {
+            let missing = group.resources.iter().find(|spec| !is_served(spec));
+            let Some((missing, able)) = missing.zip(able).filter(|_| self.is_judged(site, group, &up, &down)) else {
                 self.since.remove(&group.id);
                 continue;
             };
             let since = *self.since.entry(group.id.clone()).or_insert(site.now);
-            if site.now.since(since) > SERVED_WITHIN + TURN.1 * (groups.len() / TURN.0) as u32 {
-                let (id, name) = (&down.id, site.name(able));
+            // A watchdog proves a node off only after its timeout, and the last pet may have come with the loss.
+            let reset = site.layout.reset_after().filter(|_| !down.is_empty()).unwrap_or_default() * 5 / 2;
+            if site.now.since(since) > SERVED_WITHIN + reset + BATCH.1 * (groups.len() / BATCH.0) as u32 {
+                let (id, name) = (&missing.id, site.name(*able));
                 blame.that(format!("{name} could serve {id}, and nobody has since {since}"));
                 self.since.clear();
             }
@@ -96,37 +93,73 @@ impl Nowhere {
         self.leaving.get(&node) == Some(&site.machines[node].run)
     }
 
-    /// Whether nothing but cables is in the way of a group.
-    fn is_judged(&self, site: &Site, group: &GroupSpec) -> bool {
-        let known = |id: &ResourceId| !self.failed.contains(id) && !site.excuse.misleads(id);
-        // A copy costs the machine its vote; of three that may be the majority.
+    /// Returns true if only cables, and nodes that the cluster can do without, are in the way of a group.
+    fn is_judged(&self, site: &Site, group: &GroupSpec, up: &[usize], down: &[usize]) -> bool {
+        let is_sound = |spec: &ResourceSpec| !site.failed_agents.contains(&spec.id) && !site.excuse.misleads(&spec.id);
+        // A duplicate costs the node its vote; of three that may be the majority.
         let forgot = site.excuse.forgot || (site.excuse.cloned && !site.is_pair());
         let calm = !site.excuse.is_any() && !forgot && self.clones.is_empty() && site.layout.moving.is_none();
         // Over a serial line alone a cluster needs as long as the line does.
         let networks = || (0..site.layout.links.len()).filter(|link| site.layout.interface(*link).is_some());
         let pass = |from, to| networks().any(|link| site.carries(from, to, link));
-        let well = |node: usize| {
+        let is_healthy = |node: usize| {
             let machine = &site.machines[node];
             // A write that began on a disk that hung ends in its own time.
             let hangs = machine.disk.writing && site.now.since(machine.disk.began_at) > EVERY;
             let disk = machine.disk.mode == DiskMode::Fast && !machine.disk.failed && !hangs;
             let agents = machine.agents.trouble == 0 && machine.agents.flaws.is_empty();
-            let files = machine.variant == site.machines[0].variant && machine.package == hearth_wire::NEWEST_VERSION;
-            let mut others = site.nodes().filter(|other| *other != node);
+            let is_current = machine.package == hearth_wire::NEWEST_VERSION;
+            let files = machine.variant == site.machines[up[0]].variant && is_current;
+            let mut others = up.iter().copied().filter(|other| *other != node);
             let together = others.all(|other| site.together(node, other) && pass(node, other) && pass(other, node));
-            // What a daemon that was told to stop still has is to be down, however long that takes.
+            // A daemon that was told to stop may take any time to stop its resources.
             let has = || group.resources.iter().any(|spec| machine.kernel.runs(&spec.id));
             let stays = !self.leaves(site, node) || !has();
             stays && machine.awake() && machine.switching == 0 && disk && agents && files && together
         };
-        calm && !is_in_maintenance(site, group)
-            && group.resources.iter().all(|spec| known(&spec.id))
-            && site.nodes().all(well)
+        let records = || up.iter().filter_map(|node| site.machines[*node].controller.as_ref()?.record());
+        // Maintenance (R-TAKE-10) and a group that the cluster has not agreed on yet are an operator's business.
+        let is_wanted =
+            |record: &Record| record.maintenance_of(&group.id).is_none() && record.model.group(&group.id).is_some();
+        calm && records().all(is_wanted)
+            && group.resources.iter().all(is_sound)
+            && up.iter().copied().all(is_healthy)
+            && (down.is_empty() || is_failover_promised(site, group, up, down))
     }
 }
 
-/// Whether people work on it by what any machine knows: nothing starts it then (R-TAKE-10).
-fn is_in_maintenance(site: &Site, group: &GroupSpec) -> bool {
-    let records = site.machines.iter().filter_map(|machine| machine.controller.as_ref()?.record());
-    records.into_iter().any(|record| record.maintenance_of(&group.id).is_some())
+/// Returns true if the tables of docs/split-brain.md promise that the nodes that are `up` run `group` without the others.
+fn is_failover_promised(site: &Site, group: &GroupSpec, up: &[usize], down: &[usize]) -> bool {
+    let layout = &site.layout;
+    // The simulator can tell only of plain power switches whether they would work.
+    let has_switches = layout.stonith && layout.supplies == Supplies::One && site.keys.is_none();
+    let can_fence = has_switches && down.iter().all(|node| site.machines[*node].switch == SwitchMode::Works);
+    let is_member = |node: &usize| {
+        let machine = &site.machines[*node];
+        // After a boot, a node may have to wait for nodes that it has not heard (R-PAIR-3, R-JOIN-1).
+        let has_met = down.iter().all(|other| machine.has_been_member_with(*other));
+        has_met && machine.carrier.iter().all(|has_carrier| *has_carrier) && !machine.deaf && !machine.port_taken
+    };
+    if !up.iter().all(is_member) || (layout.is_fenced() && !can_fence) {
+        return false;
+    }
+    let has = |is_kind: fn(&ResourceSpec) -> bool| group.resources.iter().any(is_kind);
+    if !site.is_pair() {
+        let has_majority = |node: &usize| {
+            let record = site.machines[*node].controller.as_ref().and_then(|controller| controller.record());
+            record.is_some_and(|record| {
+                let voters = record.voters.iter().filter_map(|voter| layout.node(voter.name.as_str()));
+                voters.filter(|voter| up.contains(voter)).count() * 2 > record.voters.len()
+            })
+        };
+        return up.iter().all(has_majority) && (can_fence || !has(|spec| spec.address().is_none()));
+    }
+    let survivor = &site.machines[up[0]];
+    let has_filesystem = has(|spec| matches!(spec.kind, ResourceKind::Filesystem { .. }));
+    match () {
+        () if can_fence => true,
+        () if layout.tiebreaker_disk => survivor.slot.path == PathMode::Works && !has_filesystem,
+        () if layout.tiebreaker => survivor.pingable,
+        () => layout.unfenced,
+    }
 }

@@ -5,4 +5,5 @@ pub(crate) mod flapping;
 pub(crate) mod lists;
 pub(crate) mod rare;
 pub(crate) mod restores;
+pub(crate) mod sparse;
 pub(crate) mod stuck;

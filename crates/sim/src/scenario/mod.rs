@@ -219,6 +219,7 @@ fn plain(reply: &Reply) -> Option<String> {
     Some(match reply {
         Reply::Done { text, took_ms, .. } => format!("{text} ({took_ms} ms)"),
         Reply::Refused { reason, .. } => format!("refused: {reason}"),
+        Reply::History { .. } | Reply::Files { .. } => format!("{reply:?}"),
         Reply::Overtaken => "somebody else was faster".to_owned(),
         Reply::Failed { reason, .. } => format!("failed: {reason}"),
         Reply::Status { .. } | Reply::State { .. } | Reply::Timeline { .. } | Reply::Why { .. } => return None,

@@ -1,8 +1,8 @@
 //! The checkers are checked: each must see a world or a node that breaks its promise, within a stated number of seeds.
 
-use crate::hunt::hunt;
+use crate::hunt::{hunt, in_parallel};
 use hearth_sim::Mutant;
-use hearth_sim::swarm::draw;
+use hearth_sim::swarm::{draw, draw_sparse};
 
 /// What only a majority of more than two can suffer from: that one forgets, or that time proves what is not so.
 const OF_THREE: [Mutant; 3] = [Mutant::IgnoresMarks, Mutant::WatchdogIsLate, Mutant::ForgetsLastPet];
@@ -83,4 +83,19 @@ fn the_checkers_see_every_broken_world() {
         }
     }
     assert!(blind.is_empty(), "{}", blind.join("\n"));
+}
+
+#[test]
+fn the_checkers_of_recovery_see_their_broken_worlds() {
+    for (mutant, checker) in [
+        (Mutant::NeverTakesOver, "never nowhere"),
+        (Mutant::RestartsForPeer, "needless restart"),
+        (Mutant::SwitchesActLate, "one survives"),
+    ] {
+        let sees = |seed| {
+            let verdict = hearth_sim::swarm::judge(&draw_sparse(seed, None), Some(mutant));
+            verdict.complaints.iter().any(|complaint| complaint.checker == checker).then_some(())
+        };
+        assert!(!in_parallel(0..WITHIN, sees, 1).is_empty(), "{mutant:?} is not seen by `{checker}` in {WITHIN} seeds");
+    }
 }

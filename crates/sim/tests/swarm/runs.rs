@@ -4,12 +4,15 @@ use crate::hunt::hunt;
 use crate::seeds::seeds;
 use hearth_controller::Output;
 use hearth_recording::Replay;
-use hearth_sim::swarm::{Run, draw, recordings, run};
+use hearth_sim::swarm::{Run, draw, draw_sparse, recordings, run};
 use hearth_sim::{report, shrink};
+use std::ops::Range;
 use std::path::Path;
 
 /// Seeds of an ordinary run.
 const SEEDS: u64 = 2000;
+/// The same for runs with few faults.
+const SPARSE_SEEDS: u64 = 400;
 
 /// `HEARTH_NODES=N`: clusters of that size only.
 pub fn nodes() -> Option<usize> {
@@ -27,8 +30,16 @@ fn commit() -> String {
 /// Protocol section 8. `HEARTH_SURVEY=1` lists all seeds that fail instead of ending with the first.
 #[test]
 fn whatever_fails_there_are_never_two_owners_and_after_it_everything_runs_once() {
+    require_clean(seeds(0..SEEDS), draw);
+}
+
+#[test]
+fn whatever_fails_alone_the_cluster_recovers_without_an_operator_and_restarts_nothing_needlessly() {
+    require_clean(seeds(0..SPARSE_SEEDS), draw_sparse);
+}
+
+fn require_clean(seeds: Range<u64>, draw: fn(u64, Option<usize>) -> Run) {
     let survey = std::env::var("HEARTH_SURVEY").is_ok();
-    let seeds = seeds(0..SEEDS);
     println!("seeds {seeds:?}");
     let failed = hunt(seeds, |seed| draw(seed, nodes()), None, if survey { usize::MAX } else { 1 });
     if survey {

@@ -1,0 +1,152 @@
+//! No needless restart: a node that is healthy, and that the cluster has no reason to disturb, does not stop a resource only
+//! to start it again. Faults of other nodes are no reason while a majority remains.
+
+use super::{Blame, Checker, Seen};
+use crate::act::Act;
+use crate::disk::DiskMode;
+use crate::layout::ms;
+use crate::network::Quality;
+use crate::shared::PathMode;
+use crate::site::Site;
+use hearth_types::{OpAction, ResourceId, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// How long after its end a disturbance can still explain a stop: a recurring monitor, a lease, and the stops before it.
+const AFTERMATH: Duration = ms(3000);
+/// The local daemon or the majority may be missing this long, a third of a lease: enough to replace a daemon.
+const BRIDGED: Duration = ms(130);
+/// The interval between two samples.
+const EVERY: Duration = ms(20);
+
+/// Tracks disturbances, and the stops that none of them explains.
+#[derive(Clone, Debug, Default)]
+pub struct Restart {
+    next_at: Timestamp,
+    /// When each node was last disturbed.
+    disturbed_at: BTreeMap<usize, Timestamp>,
+    /// Since when each node has lacked its daemon, or a majority of healthy voters.
+    unrenewed_since: BTreeMap<usize, Timestamp>,
+    /// Nodes that have a duplicate on the network.
+    clones: BTreeSet<usize>,
+    /// Unexplained stops: where and when.
+    stopped: BTreeMap<ResourceId, (usize, Timestamp)>,
+}
+
+impl Checker for Restart {
+    fn name(&self) -> &'static str {
+        "needless restart"
+    }
+
+    fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
+        match seen {
+            Seen::Act(act) => {
+                if let Act::Clone(node, there) = act {
+                    let _ = if *there { self.clones.insert(*node) } else { self.clones.remove(node) };
+                }
+                if is_intervention(act) {
+                    self.disturbed_at.extend(site.nodes().map(|node| (node, site.now)));
+                }
+                self.sample(site);
+            }
+            Seen::Deadline { .. } if site.now >= self.next_at => self.sample(site),
+            Seen::OpStarted { node, action: OpAction::Stop, spec } if site.machines[*node].kernel.runs(&spec.id) => {
+                self.sample(site);
+                let is_calm = self.disturbed_at.get(node).is_none_or(|at| site.now.since(*at) > AFTERMATH);
+                if is_calm && has_no_other_reason(site, *node, &spec.id) {
+                    self.stopped.insert(spec.id.clone(), (*node, site.now));
+                }
+            }
+            Seen::OpStarted { node, action: OpAction::Start, spec } => {
+                let Some((_, at)) = self.stopped.remove(&spec.id).filter(|(on, _)| on == node) else { return };
+                if self.disturbed_at.get(node).is_none_or(|disturbed_at| *disturbed_at < at) {
+                    let (name, id) = (site.name(*node), &spec.id);
+                    blame.that(format!("{name} was healthy, but stopped {id} at {at} and starts it again"));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn sees_inputs(&self) -> bool {
+        true
+    }
+}
+
+impl Restart {
+    fn sample(&mut self, site: &Site) {
+        self.next_at = site.now + EVERY;
+        let excuse = &site.excuse;
+        let is_degraded = site.network.quality.iter().any(|quality| *quality != Quality::GOOD);
+        let is_unsettled = is_degraded || !self.clones.is_empty() || excuse.addresses || excuse.believes_lies();
+        for node in site.nodes() {
+            if site.machines[node].awake() && (site.is_pair() || has_majority(site, node)) {
+                self.unrenewed_since.remove(&node);
+            } else {
+                self.unrenewed_since.entry(node).or_insert(site.now);
+            }
+            let has_expired = self.unrenewed_since.get(&node).is_some_and(|since| site.now.since(*since) > BRIDGED);
+            if is_unsettled || has_expired || !is_healthy(site, node) {
+                self.disturbed_at.insert(node, site.now);
+            }
+        }
+    }
+}
+
+/// Returns true for commands of an operator, and for faults of resources and of saved state.
+fn is_intervention(act: &Act) -> bool {
+    matches!(
+        act,
+        Act::Standby(_)
+            | Act::Takeover(_)
+            | Act::Failback(_)
+            | Act::Clear(_)
+            | Act::Fence(..)
+            | Act::ConfirmOff(..)
+            | Act::Reload(..)
+            | Act::List(..)
+            | Act::NodeAdd(..)
+            | Act::NodeRemove(..)
+            | Act::Dies { .. }
+            | Act::ByHand { .. }
+            | Act::LoseState(_)
+            | Act::Restore(_)
+    )
+}
+
+/// Returns true if the node has power, a working disk and the current program.
+fn is_fit(site: &Site, node: usize) -> bool {
+    let machine = &site.machines[node];
+    let is_current = machine.package == hearth_wire::NEWEST_VERSION;
+    machine.lives() && machine.disk.mode == DiskMode::Fast && !machine.disk.failed && is_current
+}
+
+fn is_healthy(site: &Site, node: usize) -> bool {
+    let machine = &site.machines[node];
+    let agents = machine.agents.trouble == 0 && machine.agents.flaws.is_empty();
+    let paths = machine.pingable && machine.slot.path == PathMode::Works && !machine.carrier.contains(&false);
+    // In a split, this node may be on the side that must give way.
+    let mut peers = site.nodes().filter(|peer| *peer != node && site.machines[*peer].awake());
+    is_fit(site, node) && agents && paths && peers.all(|peer| site.together(node, peer))
+}
+
+fn has_majority(site: &Site, node: usize) -> bool {
+    let record = site.machines[node].controller.as_ref().and_then(|controller| controller.record());
+    record.is_some_and(|record| {
+        // A voter counts only under the identity that the epoch knows.
+        let is_in_epoch = |voter: usize| site.machines[voter].stated.as_ref().is_some_and(|it| it.epoch.is_some());
+        let voters = record.voters.iter().filter_map(|voter| site.layout.node(voter.name.as_str()));
+        voters.filter(|voter| is_fit(site, *voter) && site.machines[*voter].awake() && is_in_epoch(*voter)).count() * 2
+            > record.voters.len()
+    })
+}
+
+/// Returns true if neither a failure in its group nor a failback can be the reason to stop `resource` on `node`.
+fn has_no_other_reason(site: &Site, node: usize, resource: &ResourceId) -> bool {
+    let record = site.machines[node].controller.as_ref().and_then(|controller| controller.record());
+    let Some((group, _)) = record.and_then(|record| record.model.resource(resource)) else { return false };
+    let has_failed = |id: &ResourceId| site.failed_agents.contains(id) || site.excuse.misleads(id);
+    // The preferred node may fail again before the group has started there.
+    let may_fail_back = site.layout.auto_failback && group.preferred.first() != Some(&site.layout.names[node]);
+    !may_fail_back && !group.resources.iter().any(|spec| has_failed(&spec.id))
+}

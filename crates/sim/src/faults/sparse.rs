@@ -1,0 +1,55 @@
+//! Runs with a few everyday faults and long pauses. Recovery without an operator, needless restarts and fence retries can be
+//! judged only after seconds in which nothing else happens, and the dense runs have few of those.
+
+use crate::act::{Act, SwitchMode};
+use crate::layout::{Layout, ms};
+use crate::rng::Rng;
+use crate::swarm::{Run, Step};
+use std::time::Duration;
+
+/// Longer than any checker waits.
+const PAUSE: Duration = ms(4500);
+
+/// Draws the cluster of `seed`, and one to three faults with a pause after each.
+pub fn draw(seed: u64, nodes: Option<usize>) -> Run {
+    let mut layout = crate::draw::draw(seed, nodes).layout;
+    (layout.moving, layout.is_to_come) = (None, false);
+    let mut rng = Rng::new(seed, "sparse");
+    let mut steps: Vec<Step> = (0..layout.names.len()).map(|node| step(Act::Start(node), Duration::ZERO)).collect();
+    for _ in 0..1 + rng.below(3) {
+        pause(&mut rng, &mut steps);
+        steps.extend(fault(&mut rng, &layout));
+    }
+    pause(&mut rng, &mut steps);
+    Run { seed, layout, steps, lost: Vec::new(), list: None }
+}
+
+fn step(act: Act, then: Duration) -> Step {
+    Step { act, then }
+}
+
+fn pause(rng: &mut Rng, steps: &mut [Step]) {
+    if let Some(last) = steps.last_mut() {
+        last.then += PAUSE + rng.span(ms(0), ms(500));
+    }
+}
+
+fn fault(rng: &mut Rng, layout: &Layout) -> Vec<Step> {
+    let node = rng.index(layout.names.len());
+    let switches = |mode| (0..layout.names.len()).map(move |node| step(Act::Switch(node, mode), Duration::ZERO));
+    match rng.below(8) {
+        0 | 1 => vec![step(Act::PowerOff(node), Duration::ZERO)],
+        2 => vec![step(Act::Start(node), Duration::ZERO)],
+        3 | 4 => vec![step(Act::Kill(node), rng.span(ms(10), ms(60))), step(Act::Start(node), Duration::ZERO)],
+        5 => vec![step(Act::Stop(node), ms(1500)), step(Act::PowerOff(node), Duration::ZERO)],
+        // A split in which the fence devices refuse for a while.
+        _ => {
+            let split = step(Act::Split(vec![node]), rng.span(ms(0), ms(4000)));
+            let mut steps: Vec<Step> =
+                switches(SwitchMode::Fails).chain([split]).chain(switches(SwitchMode::Works)).collect();
+            pause(rng, &mut steps);
+            steps.push(step(Act::Heal, Duration::ZERO));
+            steps
+        }
+    }
+}
