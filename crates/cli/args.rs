@@ -77,8 +77,21 @@ pub(crate) enum Command {
     Release(ReleaseOptions),
     /// Check the configuration files, and show what they mean; starts nothing
     Check(CheckOptions),
-    /// Apply changed configuration files on this node; a file with errors changes nothing
-    Reload,
+    /// Check this node's configuration files on all nodes, show the plan, and install them everywhere
+    Apply(crate::apply::ApplyOptions),
+    /// Return all nodes to an earlier version of the configuration
+    Rollback(crate::apply::RollbackOptions),
+    /// List the versions of the configuration, or show what one of them changed
+    History(crate::apply::HistoryOptions),
+    /// Change the key that authenticates heartbeats
+    #[command(subcommand)]
+    Key(crate::apply::KeyCommand),
+    /// Load changed configuration files on this node only; a file with errors changes nothing
+    Reload {
+        /// Load them even if they undo a newer change, or replace a running resource by one whose agent is missing here
+        #[arg(long)]
+        force: bool,
+    },
     /// Fence a lost node now. `hearth fence test NODE` only checks its devices
     Fence(FenceOptions),
     /// Show virtual servers (LVS) as ipvsadm does, with the state of each real server; drain one
@@ -109,7 +122,7 @@ pub(crate) enum Command {
     Report(crate::report::ReportOptions),
     /// Make a cluster of machines on which Hearth is installed, over your own ssh
     Setup(crate::setup::SetupOptions),
-    /// Shut hearthd down on this node; its groups move away first
+    /// Shut hearthd down on this node, after its groups have moved away; or on all nodes
     Stop(StopOptions),
     /// Try Hearth: two nodes on this machine, eleven faults, and how long a client waits in each
     Demo(crate::demo::DemoOptions),
@@ -174,6 +187,9 @@ pub(crate) struct MaintenanceOptions {
 
 #[derive(Debug, Args)]
 pub(crate) struct StopOptions {
+    /// Stop all nodes. Every resource stops where it is running
+    #[arg(long)]
+    pub(crate) all: bool,
     /// Wait at most so many seconds; the command is still carried out
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) timeout: u64,
@@ -348,6 +364,9 @@ pub(crate) struct NodeAddOptions {
     /// Replace a configuration that is there; its files are kept in /etc/ha.d/old-TIME
     #[arg(long, requires = "ssh")]
     pub(crate) replace: bool,
+    /// Do not ask, even if failover will be weaker afterwards
+    #[arg(long, short)]
+    pub(crate) yes: bool,
     /// Wait at most so many seconds; the command is still carried out
     #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) timeout: u64,
@@ -357,6 +376,9 @@ pub(crate) struct NodeAddOptions {
 pub(crate) struct NodeRemoveOptions {
     /// The node
     pub(crate) node: String,
+    /// Do not ask, even if failover will be weaker afterwards
+    #[arg(long, short)]
+    pub(crate) yes: bool,
     /// Wait at most so many seconds; the command is still carried out
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) timeout: u64,

@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 mod agents;
+mod apply;
 mod args;
 mod check;
 mod clock;
@@ -31,6 +32,7 @@ mod hearthd_check;
 mod lvs;
 mod monitor;
 mod moves;
+mod node_list;
 mod old;
 mod page;
 mod printable;
@@ -151,7 +153,11 @@ fn run(command: Command, socket: &Path) -> Result<Exit, Trouble> {
         Command::Realserver(command) => lvs::real(&command),
         Command::Release(options) => moves::release(socket, options.name),
         Command::Check(options) => check::run(&options, &look),
-        Command::Reload => moves::reload(socket),
+        Command::Apply(options) => apply::apply(socket, &options),
+        Command::Rollback(options) => apply::rollback(socket, &options),
+        Command::History(options) => apply::history(socket, &options, &look),
+        Command::Key(command) => apply::key(socket, &command),
+        Command::Reload { force } => moves::reload(socket, force),
         Command::Maintenance(options) => moves::maintenance(socket, &options, &look),
         Command::Fence(options) => moves::fence(socket, &options),
         Command::Disk(command) => disk::run(&command),
@@ -159,8 +165,8 @@ fn run(command: Command, socket: &Path) -> Result<Exit, Trouble> {
         Command::Resource(command) => moves::resource(socket, command),
         Command::Node(args::NodeCommand::Standby(options)) => moves::node_standby(socket, options),
         Command::Node(args::NodeCommand::Online { node }) => moves::node_online(socket, node),
-        Command::Node(args::NodeCommand::Add(options)) => moves::node_add(socket, &options),
-        Command::Node(args::NodeCommand::Remove(options)) => moves::node_remove(socket, &options),
+        Command::Node(args::NodeCommand::Add(options)) => node_list::add(socket, &options),
+        Command::Node(args::NodeCommand::Remove(options)) => node_list::remove(socket, &options),
         Command::Node(args::NodeCommand::ConfirmOff(options)) => moves::confirm_off(socket, &options),
         Command::Drill(options) => drill::run(socket, &options, &look),
         Command::Withdraw(options) => drill::withdraw(socket, &options),

@@ -1,13 +1,12 @@
 //! Orders: standby, takeover, failback, clear, reload, stop.
 
 use crate::args::{
-    AlertTestOptions, ConfirmOffOptions, FenceOptions, MaintenanceOptions, MoveOptions, MoveToOptions, NodeAddOptions,
-    NodeRemoveOptions, NodeStandbyOptions, ResourceCommand, StopOptions, WaitOptions,
+    AlertTestOptions, ConfirmOffOptions, FenceOptions, MaintenanceOptions, MoveOptions, MoveToOptions,
+    NodeStandbyOptions, ResourceCommand, StopOptions, WaitOptions,
 };
 use crate::connection::{Connection, Heard, PATIENCE, closed, misplaced, said};
 use crate::lvs::run_folder;
 use crate::page::{Look, clean, write_out};
-use crate::setup::join;
 use crate::trouble::{Exit, Trouble};
 use hearth_control::{BalanceRequest, NodeView, Reply, Request, ResourceAction, Which};
 use hearth_runtime::director::ask_all;
@@ -69,8 +68,8 @@ pub(crate) fn release(socket: &Path, name: String) -> Result<Exit, Trouble> {
     order(socket, &Request::Release { name }, PATIENCE)
 }
 
-pub(crate) fn reload(socket: &Path) -> Result<Exit, Trouble> {
-    match given(socket, &Request::Reload, RELOAD_PATIENCE)? {
+pub(crate) fn reload(socket: &Path, force: bool) -> Result<Exit, Trouble> {
+    match given(socket, &Request::Reload { force }, RELOAD_PATIENCE)? {
         // What the daemon refuses of a reload is the configuration.
         reply @ Reply::Refused { quorum: false, .. } => Err(Trouble { exit: Exit::Configuration, ..misplaced(&reply) }),
         reply => said(reply),
@@ -89,7 +88,7 @@ pub(crate) fn maintenance(socket: &Path, options: &MaintenanceOptions, look: &Lo
 }
 
 pub(crate) fn stop(socket: &Path, options: &StopOptions) -> Result<Exit, Trouble> {
-    order(socket, &Request::Stop, Duration::from_secs(options.timeout))
+    order(socket, &if options.all { Request::StopAll } else { Request::Stop }, Duration::from_secs(options.timeout))
 }
 
 pub(crate) fn fence(socket: &Path, options: &FenceOptions) -> Result<Exit, Trouble> {
@@ -106,32 +105,6 @@ pub(crate) fn fence(socket: &Path, options: &FenceOptions) -> Result<Exit, Troub
 
 pub(crate) fn alert_test(socket: &Path, options: &AlertTestOptions) -> Result<Exit, Trouble> {
     order(socket, &Request::AlertTest, Duration::from_secs(options.timeout))
-}
-
-pub(crate) fn node_add(socket: &Path, options: &NodeAddOptions) -> Result<Exit, Trouble> {
-    let mut ucast = Vec::new();
-    for word in &options.ucast {
-        let Some((interface, address)) = word.split_once('=') else {
-            let trouble = Trouble::new(Exit::Usage, format!("`{}` is not INTERFACE=ADDRESS", clean(word)));
-            return Err(trouble.help("write: --ucast eth0=192.0.2.3"));
-        };
-        ucast.push((interface.to_owned(), address.to_owned()));
-    }
-    let machine = options.ssh.as_deref().map(|host| join::look(host, &options.node, options.replace)).transpose()?;
-    let request = Request::NodeAdd { node: options.node.clone(), ucast };
-    let mut reply = given(socket, &request, Duration::from_secs(options.timeout))?;
-    // They tell what is to be done by hand there.
-    if let (Reply::Done { notes, .. }, true) = (&mut reply, machine.is_some()) {
-        notes.clear();
-    }
-    let done = said(reply)?;
-    machine.filter(|_| done == Exit::Done).map_or(Ok(()), |machine| join::join(&machine))?;
-    Ok(done)
-}
-
-pub(crate) fn node_remove(socket: &Path, options: &NodeRemoveOptions) -> Result<Exit, Trouble> {
-    let request = Request::NodeRemove { node: options.node.clone() };
-    order(socket, &request, Duration::from_secs(options.timeout))
 }
 
 fn nobody_to_ask_about(known: &[NodeView], node: &str) -> Result<(), Trouble> {
@@ -211,7 +184,7 @@ fn order(socket: &Path, request: &Request, within: Duration) -> Result<Exit, Tro
 }
 
 /// Gives the order. Silence after an order is not the same as silence after a question: it may be carried out yet.
-fn given(socket: &Path, request: &Request, within: Duration) -> Result<Reply, Trouble> {
+pub(crate) fn given(socket: &Path, request: &Request, within: Duration) -> Result<Reply, Trouble> {
     let mut connection = Connection::open(socket, request)?;
     let mut heard = connection.hear(Some(within.min(QUIET)))?;
     if matches!(heard, Heard::Nothing) && within > QUIET {

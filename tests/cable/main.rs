@@ -10,6 +10,7 @@
 mod absent;
 mod addresses;
 mod alert;
+mod apply;
 mod bench;
 mod beside;
 mod board;

@@ -81,6 +81,10 @@ impl Record {
                 self.request(request)?;
                 self.rewrite(*before, *digest, text)
             }
+            Entry::Version { request, version } => {
+                self.request(request)?;
+                self.commit_version(version)
+            }
             Entry::Aged { resource, node, action, index } => self.aged(resource, node, *action, *index),
             Entry::RaiseWire { version, stated } => self.raise_wire(*version, stated),
             Entry::Clear { request, subject } => {

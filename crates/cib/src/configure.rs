@@ -27,6 +27,7 @@ impl Record {
         self.drop_obsolete_limits();
         self.carry_overrides(&before);
         self.judge_written(digest);
+        self.remember_replaced(digest);
         self.graph.take_if(|_| digest != self.digest);
         self.digest = digest;
         self.note(format!("new configuration: {} groups on {} nodes", self.model.groups.len(), self.node_order.len()));

@@ -439,6 +439,13 @@ pub enum Entry {
         /// Who asked.
         by: String,
     },
+    /// Commits a version of the configuration files (R-JOIN-6). From [`crate::VERSIONS_FROM`] on.
+    Version {
+        /// The number of the request.
+        request: RequestId,
+        /// The version.
+        version: hearth_types::ConfigVersion,
+    },
     /// A failed start or monitor is too long ago to count (`failure_timeout`). Refused if a newer failure stands
     /// (R-TAKE-8). From [`crate::FORGETS_FROM`] on.
     Aged {

@@ -40,6 +40,7 @@ mod release;
 mod report;
 mod responses;
 mod rewrite;
+mod versions;
 mod wire;
 
 pub use aged::FORGETS_FROM;
@@ -60,4 +61,5 @@ pub use record::{
 pub use rejection::Rejection;
 pub use release::release_order;
 pub use rewrite::{REWRITE_BYTES, REWRITES_FROM, Text, Written};
+pub use versions::{VERSIONS_FROM, VERSIONS_KEPT, Versions};
 pub use wire::{CLEAN_WHEN_OFF_FROM, FENCED_FROM, WATCHED_FROM};

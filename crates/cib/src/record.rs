@@ -251,6 +251,9 @@ pub struct Record {
     /// The outlooks of instances that are ordered across nodes.
     #[serde(default, skip_serializing_if = "Table::is_empty", with = "list")]
     pub outlooks: Table<(ResourceId, NodeName), crate::Outlook>,
+    /// The history of the configuration.
+    #[serde(default, skip_serializing_if = "crate::Versions::is_empty")]
+    pub versions: crate::Versions,
 }
 
 impl Record {
@@ -284,6 +287,7 @@ impl Record {
             overrides: crate::Overrides::default(),
             graph: None,
             outlooks: Table::new(),
+            versions: crate::Versions::default(),
         }
     }
 

@@ -5,7 +5,7 @@ mod balance;
 mod fault;
 mod forecast;
 mod json;
-mod promise;
+pub(crate) mod promise;
 mod scripts;
 mod understood;
 

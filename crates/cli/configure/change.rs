@@ -239,8 +239,7 @@ impl<'a> Change<'a> {
         if let Some((at, id)) = other_device(&self.new, &self.old) {
             let place = hearth_placement::Places::new(&self.new).of(at);
             let title = format!("the fence device {id} is another one than in resources.crm here");
-            let help =
-                "its password travels over no network: write it into the file of every node, then `hearth reload`";
+            let help = "fence devices hold passwords: edit resources.crm, and run `hearth apply`";
             self.complain(place, &title, help);
             return Err(self.refused(1));
         }
@@ -286,7 +285,7 @@ impl<'a> Change<'a> {
         }
         let told: Vec<String> = differences.iter().map(told).collect();
         let mut text = format!("changes   {}\n", told.join("\n          "));
-        text.push_str(&super::plan::text(self.socket, self.directory, &checked.config)?);
+        text.push_str(&super::Plan::of(self.socket, self.directory, &checked.config)?.text());
         for (at, warning) in checked.warnings.iter().enumerate() {
             text.push_str(&format!("{} {}\n", if at == 0 { "note     " } else { "         " }, clean(warning)));
         }
@@ -365,7 +364,8 @@ fn told(difference: &Difference) -> String {
     }
 }
 
-fn confirmed(can_ask: bool) -> Result<bool, Trouble> {
+/// Asks on the terminal whether to go ahead. Returns false where nobody can be asked.
+pub(crate) fn confirmed(can_ask: bool) -> Result<bool, Trouble> {
     if !can_ask || !std::io::stdin().is_terminal() {
         return Ok(false);
     }

@@ -9,6 +9,8 @@ mod plan;
 mod text;
 
 pub(crate) use before::Before;
+pub(crate) use change::confirmed;
+pub(crate) use plan::{Plan, section};
 
 use crate::page::write_out;
 use crate::trouble::{Exit, Trouble};

@@ -16,11 +16,33 @@ use std::time::Duration;
 /// Longest list of resources whose times are asked for.
 const ASKED: usize = 20;
 
-/// Returns the sections `plan`, `pause` and `assumes` for loading `config`. `directory` holds the configuration files.
-///
-/// # Errors
-/// No daemon answers. A daemon that withholds its state is no error: the plan then says why it is unknown.
-pub(super) fn text(socket: &Path, directory: &Path, config: &Config) -> Result<String, Trouble> {
+/// What the cluster will do, as lines of text.
+#[derive(Debug, Default)]
+pub(crate) struct Plan {
+    pub(crate) steps: Vec<String>,
+    /// The groups that stop and start again, with the expected duration.
+    pub(crate) pauses: Vec<String>,
+    pub(crate) assumptions: Vec<String>,
+    /// The groups in which a resource starts.
+    pub(crate) started_groups: BTreeSet<String>,
+}
+
+impl Plan {
+    /// Returns the plan for loading `config`. `directory` holds the configuration files.
+    ///
+    /// # Errors
+    /// No daemon answers. A daemon that withholds its state is no error: the plan then says why it is unknown.
+    pub(crate) fn of(socket: &Path, directory: &Path, config: &Config) -> Result<Plan, Trouble> {
+        plan(socket, directory, config)
+    }
+
+    /// Returns the sections `plan`, `pause` and `assumes`.
+    pub(crate) fn text(&self) -> String {
+        section("plan", &self.steps) + &section("pause", &self.pauses) + &section("assumes", &self.assumptions)
+    }
+}
+
+fn plan(socket: &Path, directory: &Path, config: &Config) -> Result<Plan, Trouble> {
     let can_reload = |spec: &ResourceSpec, changed: &[String]| files::can_reload(directory, spec, changed);
     let trace = live_state(socket)?.and_then(|state| {
         dry_run(&state, &[Event::Configure(config)], &can_reload)
@@ -28,7 +50,12 @@ pub(super) fn text(socket: &Path, directory: &Path, config: &Config) -> Result<S
     });
     let trace = match trace {
         Ok(trace) => trace,
-        Err(why) => return Ok(section("plan", &[format!("unknown, so resources may stop or move: {why}")])),
+        Err(why) => {
+            return Ok(Plan {
+                steps: vec![format!("unknown, so resources may stop or move: {why}")],
+                ..Plan::default()
+            });
+        }
     };
     let step =
         |(call, number): (&Call, usize)| format!("{number}. {} {} on {}", call.action(), call.resource(), call.node);
@@ -47,9 +74,11 @@ pub(super) fn text(socket: &Path, directory: &Path, config: &Config) -> Result<S
             "no parameter was changed while its resource was unmanaged; such a resource will restart now".to_owned(),
         );
     }
-    Ok(section("plan", &steps)
-        + &section("pause", &pauses(socket, config, &trace)?)
-        + &section("assumes", &assumptions))
+    let starts = trace.actions().filter(|call| call.request.action == OpAction::Start);
+    let started: BTreeSet<_> = starts.map(|call| &call.request.resource.id).collect();
+    let groups = config.resources.resources().filter(|(_, spec)| started.contains(&spec.id));
+    let started_groups = groups.map(|(group, _)| group.id.to_string()).collect();
+    Ok(Plan { steps, pauses: pauses(socket, config, &trace)?, assumptions, started_groups })
 }
 
 /// Returns the daemon's state, or the reason why it is not available.
@@ -65,7 +94,8 @@ fn live_state(socket: &Path) -> Result<Result<State, String>, Trouble> {
     })
 }
 
-fn section(title: &str, lines: &[String]) -> String {
+/// Returns `lines` with `title` in front of the first.
+pub(crate) fn section(title: &str, lines: &[String]) -> String {
     let titles = [title].into_iter().chain(std::iter::repeat(""));
     titles.zip(lines).map(|(title, line)| format!("{title:9} {}\n", clean(line))).collect()
 }

@@ -164,7 +164,6 @@ pub fn reload_refusals(old: &Config, new: &Config) -> Vec<String> {
             old.cluster.local, new.cluster.local
         ));
     }
-    refusals.extend(list_refusal(&old.cluster.nodes, &new.cluster.nodes));
     if old.cluster.name != new.cluster.name {
         refusals.push(String::from(
             "the cluster's name changes: it is part of every packet's tag; stop all nodes, then start",
@@ -214,7 +213,8 @@ pub fn list_refusal(old: &[NodeName], new: &[NodeName]) -> Option<String> {
         ));
     }
     let gone: Vec<&str> = old.iter().filter(|node| !new.contains(node)).map(|node| node.as_str()).collect();
-    if gone.is_empty() || new.len() > 2 {
+    let is_kept = |node: &&NodeName| old.contains(node);
+    if gone.is_empty() || new.len() > 2 || (old.len() == 3 && new.iter().filter(is_kept).count() == 2) {
         return None;
     }
     let gone = gone.join(", ");
@@ -223,9 +223,6 @@ pub fn list_refusal(old: &[NodeName], new: &[NodeName]) -> Option<String> {
             "{gone} is taken out of a pair: a pair is not made smaller while it runs; `hearth stop` on {gone} is enough, the other \
              one goes on alone"
         ),
-        _ => format!(
-            "{gone} is taken out and two stay: from three to two is a change from votes to permits, and half of the machines would \
-             go by each; hearth-operations(7) says how (remove a node)"
-        ),
+        _ => format!("{gone} cannot be removed in one step: remove one node at a time with `hearth node remove`"),
     })
 }

@@ -36,6 +36,7 @@ mod size;
 mod source;
 mod span;
 mod stateless;
+mod transition;
 mod value;
 
 pub use advice::{advice, place_of};
@@ -57,6 +58,7 @@ pub use paths::{kept_paths, path};
 pub use secret::{Secrets, masked, redacted, shown, spans};
 pub use size::fits_cluster_state;
 pub use source::*;
+pub use transition::{Bridge, bridge};
 pub use value::*;
 
 pub use hearth_graph::Graph;

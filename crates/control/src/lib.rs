@@ -8,11 +8,13 @@
 extern crate alloc;
 
 mod balance;
+mod files;
 mod reply;
 mod request;
 mod status;
 
 pub use balance::*;
+pub use files::*;
 pub use reply::*;
 pub use request::*;
 pub use status::*;

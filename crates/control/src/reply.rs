@@ -48,6 +48,16 @@ pub enum Reply {
         /// What to look at.
         help: Option<String>,
     },
+    /// The history of the configuration.
+    History {
+        /// The history.
+        history: crate::History,
+    },
+    /// The result of an operation on files.
+    Files {
+        /// The result.
+        result: Box<crate::FileResult>,
+    },
     /// Events.
     Timeline {
         /// Oldest first.

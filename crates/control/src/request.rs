@@ -71,10 +71,33 @@ pub enum Request {
         /// Node, group or resource.
         name: String,
     },
-    /// Re-read the three files (answered by the runtime, which reads them).
-    Reload,
+    /// Loads the configuration files again. The runtime handles it.
+    Reload {
+        /// Accepts files that undo a newer change, or that replace a running resource by one whose agent is missing.
+        #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+        force: bool,
+    },
     /// Stop this node in order: its groups move away first.
     Stop,
+    /// Stops all nodes. Every resource stops where it is running.
+    StopAll,
+    /// Lists the versions of the configuration. Answered by [`crate::Reply::History`].
+    History {
+        /// Refuses unless a version could be committed now.
+        for_change: bool,
+    },
+    /// Commits a version whose files the nodes have stored. Only for root.
+    CommitVersion {
+        /// The version.
+        version: hearth_types::ConfigVersion,
+    },
+    /// Carries out an operation on the files of a node. The runtime handles it, and answers with [`crate::Reply::Files`].
+    Files {
+        /// The node.
+        node: String,
+        /// The operation.
+        operation: Box<crate::FileOperation>,
+    },
     /// Fence a lost node now; answered when a device has.
     Fence {
         /// Which.

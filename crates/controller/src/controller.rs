@@ -1,6 +1,7 @@
 //! What a driver calls: a node takes inputs with their time, and gives outputs. What it decides stands in the parts.
 
 use crate::admin::reload::objections;
+use crate::admin::review::{Review, review};
 use crate::agreement::message::PeerMessage;
 use crate::idle::is_slight;
 use crate::node::Node;
@@ -11,7 +12,8 @@ use crate::{Input, Output};
 use hearth_cib::Record;
 use hearth_config::Config;
 use hearth_control::Status;
-use hearth_types::{FenceTask, Timestamp};
+use hearth_types::{FenceTask, ResourceId, Timestamp};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// One node. It can be cloned where [`Controller::can_be_cloned`] says so.
@@ -55,6 +57,11 @@ impl Controller {
     /// each for people, with the way out. Empty: they may come. Changes nothing.
     pub fn objections(&self, now: Timestamp, config: &Config) -> Vec<String> {
         objections(&self.node.lease, &self.node.cluster, now, config)
+    }
+
+    /// Compares `config` with the resources that the cluster runs. `lacking` lists its resources whose agent is missing here.
+    pub fn review(&self, config: &Config, lacking: &BTreeSet<ResourceId>) -> Review {
+        review(&self.node.cluster, config, lacking)
     }
 
     /// Whether bytes that came over the channel of a peer are something that a peer says. Changes nothing.

@@ -252,6 +252,27 @@ pub enum Input {
     },
     /// A batch of idle heartbeats. Found only in recordings of an older release; causes no output.
     Pulsed(crate::Pulsed),
+    /// Like [`Input::Reconfigured`], with an explicit precedence.
+    Installed {
+        /// The configuration.
+        config: Box<hearth_config::Config>,
+        /// Whether its resources replace those that the cluster runs.
+        precedence: crate::Precedence,
+    },
+    /// The files of [`Output::InstallVersion`] are not in effect.
+    NotInstalled {
+        /// The number of the version.
+        number: u64,
+        /// Why.
+        reason: String,
+    },
+    /// Encrypted bytes for the driver of a peer, which gets [`Output::FromPeer`]. They may be lost.
+    ToPeer {
+        /// The peer.
+        node: NodeName,
+        /// The bytes.
+        payload: Vec<u8>,
+    },
 }
 
 /// Carrier of an interface.
@@ -443,6 +464,20 @@ pub enum Output {
     AdoptAddresses {
         /// Address resources.
         resources: Vec<hearth_types::ResourceSpec>,
+    },
+    /// Install the files of the latest version, unless that has been done (R-JOIN-6).
+    InstallVersion {
+        /// The version.
+        version: hearth_types::ConfigVersion,
+        /// The digest for [`crate::Precedence::Over`].
+        base: u64,
+    },
+    /// The bytes of a peer's [`Input::ToPeer`].
+    FromPeer {
+        /// The peer.
+        node: NodeName,
+        /// The bytes.
+        payload: Vec<u8>,
     },
     /// Make this on another thread, then say [`Input::Planned`].
     #[serde(skip_deserializing)]

@@ -36,6 +36,7 @@ mod requests;
 mod resources;
 mod start;
 
+pub use admin::review::{Precedence, Review};
 pub use agreement::persist_barrier::{Next, PersistBarrier, overtakes};
 pub use controller::Controller;
 pub use effects::alert::{Alert, AlertKind, DeviceState};

@@ -149,6 +149,7 @@ pub(crate) fn begin(start: Start) -> Result<Node, StartError> {
         epoch: EpochState::default(),
         node_changes: NodeChanges::default(),
         rewriting: Rewriting::default(),
+        installer: crate::admin::versions::Installer::default(),
         requests: Requests::default(),
         due: (now, TimerKind::Keepalive),
         idle: Default::default(),

@@ -5,8 +5,9 @@ mod availability;
 use crate::clock;
 use crate::hidden;
 use crate::messages::Post;
+use crate::reload::{Job, Outcome};
 use availability::Availability;
-use hearth_control::{Reply, Request, TimelineEvent};
+use hearth_control::{FileOperation, Reply, Request, TimelineEvent};
 use hearth_controller::Input;
 use hearth_types::Timestamp;
 use nix::unistd::{Gid, Group, Uid, User};
@@ -20,7 +21,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf, UCred};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 /// Longest request: the whole of resources.crm, in JSON.
 const LONGEST: usize = 1 << 20;
@@ -92,10 +93,14 @@ struct Asker {
     sees_secrets: bool,
 }
 
-/// A reload that a client asked for.
-pub(crate) struct ReloadAsked {
-    pub(crate) by: String,
-    pub(crate) answer: tokio::sync::oneshot::Sender<Reply>,
+/// What the main thread is asked to do with configuration files.
+pub(crate) enum MainRequest {
+    /// `hearth reload`.
+    Reload { by: String, force: bool, answer: oneshot::Sender<Reply> },
+    /// [`Request::Files`].
+    Files { node: String, operation: Box<FileOperation>, answer: oneshot::Sender<Reply> },
+    /// A reload for [`crate::deploy`].
+    Load { job: Job, answer: oneshot::Sender<Result<Outcome, String>> },
 }
 
 impl Askers {
@@ -155,7 +160,7 @@ pub(crate) fn listen(path: &Path) -> io::Result<UnixListener> {
 }
 
 /// Serves for ever.
-pub(crate) async fn serve(listener: UnixListener, askers: Askers, post: Post, reload: mpsc::Sender<ReloadAsked>) {
+pub(crate) async fn serve(listener: UnixListener, askers: Askers, post: Post, main: mpsc::Sender<MainRequest>) {
     if let Some(path) = listener.local_addr().ok().and_then(|address| address.as_pathname().map(Path::to_owned)) {
         let number = std::fs::metadata(&path).map_or(0, |socket| socket.ino());
         let _ = askers.socket.set((path, number));
@@ -166,7 +171,7 @@ pub(crate) async fn serve(listener: UnixListener, askers: Askers, post: Post, re
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
-        let client = Client { askers: askers.clone(), post: post.clone(), reload: reload.clone() };
+        let client = Client { askers: askers.clone(), post: post.clone(), main: main.clone() };
         tokio::spawn(client.admit(stream));
     }
 }
@@ -174,7 +179,7 @@ pub(crate) async fn serve(listener: UnixListener, askers: Askers, post: Post, re
 struct Client {
     askers: Askers,
     post: Post,
-    reload: mpsc::Sender<ReloadAsked>,
+    main: mpsc::Sender<MainRequest>,
 }
 
 impl Client {
@@ -228,7 +233,17 @@ impl Client {
                     let help = Some(format!("give orders as root or as a member of group {GROUP}"));
                     write(&mut writer, &refused("this user may look, and order nothing", help)).await
                 }
-                Ok(Request::Reload) => write(&mut writer, &self.reload(&by.name).await).await,
+                Ok(request) if !by.sees_secrets && changes_files(&request) => {
+                    write(&mut writer, &refused("only root may change the files of other nodes", None)).await
+                }
+                Ok(Request::Reload { force }) => {
+                    let reply = self.ask_main(|answer| MainRequest::Reload { by: by.name.clone(), force, answer });
+                    write(&mut writer, &reply.await).await
+                }
+                Ok(Request::Files { node, operation }) => {
+                    write(&mut writer, &self.ask_main(|answer| MainRequest::Files { node, operation, answer }).await)
+                        .await
+                }
                 Ok(request) => self.ask(request, &by.name, &mut reader, &mut writer).await,
                 Err(error) => {
                     let help = Some("hearth and hearthd may be of different versions".to_owned());
@@ -241,10 +256,10 @@ impl Client {
         }
     }
 
-    async fn reload(&self, by: &str) -> Reply {
-        let (answer, answered) = tokio::sync::oneshot::channel();
+    async fn ask_main(&self, request: impl FnOnce(oneshot::Sender<Reply>) -> MainRequest) -> Reply {
+        let (answer, answered) = oneshot::channel();
         let stopping = || refused("the daemon is stopping", None);
-        if self.reload.send(ReloadAsked { by: by.to_owned(), answer }).await.is_err() {
+        if self.main.send(request(answer)).await.is_err() {
             return stopping();
         }
         answered.await.unwrap_or_else(|_| stopping())
@@ -307,6 +322,15 @@ fn is_for_long(request: &Request) -> bool {
 /// Whether a request changes nothing, whatever comes of it.
 fn only_looks(request: &Request) -> bool {
     matches!(request, Request::Status | Request::Watch | Request::Timeline { .. } | Request::Why { .. })
+        || matches!(request, Request::History { .. })
+}
+
+/// Returns true for the requests of `hearth apply`, which amount to root's rights on every node.
+fn changes_files(request: &Request) -> bool {
+    match request {
+        Request::AsDrill { order } => changes_files(order),
+        _ => matches!(request, Request::Files { .. } | Request::CommitVersion { .. }),
+    }
 }
 
 async fn line(reader: &mut BufReader<OwnedReadHalf>) -> io::Result<Option<Vec<u8>>> {
@@ -321,7 +345,7 @@ async fn line(reader: &mut BufReader<OwnedReadHalf>) -> io::Result<Option<Vec<u8
 async fn write(writer: &mut OwnedWriteHalf, reply: &Reply) -> io::Result<()> {
     let mut text = serde_json::to_vec(reply)?;
     // A dry run would take a masked password for a changed one.
-    if !matches!(reply, Reply::State { .. }) {
+    if !matches!(reply, Reply::State { .. } | Reply::Files { .. }) {
         hidden::hide(&mut text);
     }
     text.push(b'\n');
@@ -371,6 +395,7 @@ fn fill_in(reply: &mut Reply) {
         }
         Reply::Timeline { events: list, .. } => events(list),
         Reply::Why { why } => events(&mut why.history),
+        Reply::History { .. } | Reply::Files { .. } => {}
         Reply::State { .. } | Reply::Done { .. } | Reply::Refused { .. } | Reply::Overtaken | Reply::Failed { .. } => {}
     }
 }

@@ -21,7 +21,7 @@ use crate::voice::{SharedVoice, Voice};
 use crate::volatile::LeaseFile;
 use crate::waiting::Waiting;
 use crate::watchdog::WatchdogThread;
-use hearth_controller::{Controller, Input, Next, Output, PersistBarrier};
+use hearth_controller::{Controller, Input, Next, Output, PersistBarrier, Precedence};
 use hearth_types::Timestamp;
 use std::collections::VecDeque;
 use std::os::fd::AsFd;
@@ -231,7 +231,7 @@ impl Loop {
                 let mut objections = self.core.controller.objections(now, &asked.config);
                 objections.extend(self.signers.objections(now, deadtime, &asked.keys_gone));
                 // Whoever asked and did not wait takes nothing over.
-                let _ = asked.answer.send(objections);
+                let _ = asked.answer.send((objections, self.core.controller.review(&asked.config, &asked.lacking)));
             }
             News::Reconfigured(reloaded) => self.reconfigure(*reloaded),
             News::Persisted(ticket, result) => {
@@ -255,7 +255,7 @@ impl Loop {
 
     /// New files. What is known by the old numbers of links is told before they change.
     fn reconfigure(&mut self, reloaded: Reloaded) {
-        let Reloaded { config, ring, ports, gate, trigger } = reloaded;
+        let Reloaded { config, precedence, ring, ports, gate, trigger } = reloaded;
         for input in self.refused.all() {
             self.feed(input);
         }
@@ -278,7 +278,10 @@ impl Loop {
         let opened = self.core.voice.take().media.mend(clock::now(), false);
         let kept = self.core.trigger.take().filter(|_| config.cluster.self_fence.is_some());
         self.core.trigger = trigger.map(Ok).or(kept);
-        self.feed(Input::Reconfigured(Box::new(config)));
+        self.feed(match precedence {
+            Precedence::UnlessOutdated => Input::Reconfigured(Box::new(config)),
+            precedence => Input::Installed { config: Box::new(config), precedence },
+        });
         self.tell_trigger();
         self.core.voice.take().changes.extend(opened);
     }

@@ -19,6 +19,7 @@ pub mod clock;
 mod control;
 mod core_loop;
 mod daemon;
+mod deploy;
 pub mod director;
 mod fence_timeouts;
 mod fences;
@@ -67,6 +68,7 @@ mod waiting;
 mod watchdog;
 
 pub use daemon::run;
+pub use deploy::{config_files, random_bytes, with_files};
 pub use fence_timeouts::read_fence_timeouts;
 pub use fences::foreseen as foreseen_fences;
 pub use hearth_agents::http;

@@ -1,7 +1,8 @@
 //! The main thread: does what the core loop leaves to it, reads changed files, and answers people.
 
 use crate::alerts::Alerts;
-use crate::control::{self, Askers, ReloadAsked};
+use crate::control::{self, Askers, MainRequest};
+use crate::deploy::{Deploy, config_files};
 use crate::fences;
 use crate::files::System;
 use crate::history::History;
@@ -12,7 +13,7 @@ use crate::network::Network;
 use crate::ops::Ops;
 use crate::orders::Orders;
 use crate::pings;
-use crate::reload::{Answer, Edit, Files, Fresh, Reading, changes, has_read, try_realtime};
+use crate::reload::{Answer, Edit, Files, Fresh, Job, Outcome, Reading, Running, changes, has_read, try_realtime};
 use crate::setup::{DaemonError, Folders, scripts};
 use crate::slots::{Claims, Pill, Slots};
 use hearth_agents::process::Reaper;
@@ -55,7 +56,8 @@ pub(crate) struct Main {
     boot_wall_ms: u64,
     /// Reads the timeouts that fence agents ask for.
     fence_timeouts: JoinHandle<()>,
-    reloads: tokio::sync::mpsc::Receiver<ReloadAsked>,
+    requests: tokio::sync::mpsc::Receiver<MainRequest>,
+    deploy: Deploy,
     pings: JoinHandle<()>,
     /// Changes of the files, one after the other, each to be made or only to be tried.
     edits: VecDeque<(u64, Edit, bool)>,
@@ -76,9 +78,12 @@ impl Main {
         let ops = Ops::new(agents(&config, &folders, &agent, &post), post.clone())?;
         let askers = Askers::default();
         let listener = control::listen(&folders.run.join("control"))?;
-        let (reload, reloads) = tokio::sync::mpsc::channel(1);
+        let (main, requests) = tokio::sync::mpsc::channel(1);
+        // The files were parsed a moment ago. If they have gone since, `hearth apply` shows all of their text as new.
+        let running = crate::setup::sources(&folders, node.as_deref()).unwrap_or_default();
+        let deploy = Deploy::new(&config, running, &folders.state, post.clone(), main.clone());
         tokio::spawn(askers.clone().watch_availability(post.clone(), folders.state.clone()));
-        tokio::spawn(control::serve(listener, askers.clone(), post.clone(), reload));
+        tokio::spawn(control::serve(listener, askers.clone(), post.clone(), main));
         tokio::spawn(async {
             if let Err(error) = Reaper::prompt().run().await {
                 tracing::warn!("orphans of scripts are not reaped: {error}");
@@ -108,7 +113,8 @@ impl Main {
             history,
             boot_wall_ms: 0,
             fence_timeouts,
-            reloads,
+            requests,
+            deploy,
             pings,
             edits: VecDeque::new(),
         })
@@ -134,7 +140,8 @@ impl Main {
             if reading.is_none()
                 && let Some((id, edit, commit)) = self.edits.pop_front()
             {
-                reading = Some(self.read(edit.title(), Answer::List { id, commit }, Some((edit, commit))));
+                let job = Job { edit: Some(edit), commit, force: false };
+                reading = Some(self.read(job.title(), Answer::List { id, commit }, job));
             }
             tokio::select! {
                 biased;
@@ -160,10 +167,10 @@ impl Main {
                         return ended.map(|()| reason.unwrap_or_else(|| "stopped".into()));
                     }
                 },
-                Some(asked) = self.reloads.recv(), if reading.is_none() => {
-                    reading = Some(self.read(asked.by, Answer::Client(asked.answer), None));
+                Some(request) = self.requests.recv(), if reading.is_none() => reading = self.handle(request),
+                _ = hangup.recv(), if reading.is_none() => {
+                    reading = Some(self.read("SIGHUP".into(), Answer::Nobody, Job::plain(false)));
                 }
-                _ = hangup.recv(), if reading.is_none() => reading = Some(self.read("SIGHUP".into(), Answer::Nobody, None)),
                 files = has_read(&mut reading) => if let Some(reading) = reading.take() {
                     self.reload(reading, files);
                 },
@@ -205,6 +212,8 @@ impl Main {
             }
             Output::ChangeList { id, change, commit } => self.edits.push_back((id, Edit::List(change), commit)),
             Output::WriteResources { id, text } => self.edits.push_back((id, Edit::Resources(text), true)),
+            Output::InstallVersion { version, base } => self.deploy.install(version, base),
+            Output::FromPeer { node, payload } => self.deploy.receive(node, &payload),
             Output::AdoptAddresses { resources } => self.network.adopt(&resources, &self.config.cluster.media),
             Output::Guard { resources } => self.network.guard(&resources),
             Output::AskWire { resources } => {
@@ -241,17 +250,45 @@ impl Main {
         None
     }
 
+    /// Begins a request. Returns the reload that it has started, if any.
+    fn handle(&self, request: MainRequest) -> Option<Reading> {
+        match request {
+            MainRequest::Reload { by, force, answer } => Some(self.read(by, Answer::Client(answer), Job::plain(force))),
+            MainRequest::Load { job, answer } => {
+                Some(self.read(job.title(), Answer::Deploy { answer, commit: job.commit }, job))
+            }
+            MainRequest::Files { node, operation, answer } => {
+                let deploy = self.deploy.clone();
+                tokio::spawn(async move {
+                    let result = Box::new(deploy.run(&hearth_types::NodeName::new(&node), *operation).await);
+                    // The client may have hung up.
+                    drop(answer.send(Reply::Files { result }));
+                });
+                None
+            }
+        }
+    }
+
     /// Begins to read all three files again. Names in them may be asked for over a network: others are answered meanwhile.
-    fn read(&self, by: String, answer: Answer, edit: Option<(Edit, bool)>) -> Reading {
-        let (folders, node) = (self.folders.clone(), self.node.clone());
-        let task = tokio::spawn(Fresh::read(folders, node, self.config.clone(), self.post.clone(), edit));
-        Reading { task, by, answer, began: Instant::now() }
+    fn read(&self, by: String, answer: Answer, job: Job) -> Reading {
+        let (folders, node, config) = (self.folders.clone(), self.node.clone(), self.config.clone());
+        let running = Running { folders, node, config, sources: self.deploy.running() };
+        Reading { task: tokio::spawn(Fresh::read(running, self.post.clone(), job)), by, answer, began: Instant::now() }
     }
 
     fn reload(&mut self, reading: Reading, files: Files) {
         let digest = files.as_ref().map(|fresh| hearth_config::digest(&fresh.config).0).map_err(ToString::to_string);
-        if let Answer::List { id, commit: false } = reading.answer {
-            return self.post.input(Input::ListChanged { id, result: digest });
+        let outcome = files.as_ref().map(|fresh| Outcome { check: fresh.check.clone() }).map_err(ToString::to_string);
+        let waits_for_restart = outcome.as_ref().is_ok_and(|outcome| !outcome.check.needs_restart.is_empty());
+        let answer = match reading.answer {
+            Answer::List { id, commit: false } => return self.post.input(Input::ListChanged { id, result: digest }),
+            Answer::Deploy { answer, commit } if !commit || waits_for_restart => return drop(answer.send(outcome)),
+            answer => answer,
+        };
+        let is_edited =
+            files.as_ref().is_ok_and(|it| config_files(&it.sources) != config_files(&self.deploy.running()));
+        if is_edited && matches!(answer, Answer::Client(_) | Answer::Nobody) {
+            self.deploy.on_manual_change();
         }
         let reply = self.take_over(&reading.by, reading.began, files);
         match &reply {
@@ -259,7 +296,11 @@ impl Main {
             Reply::Done { text, .. } => text.lines().for_each(|line| tracing::info!("{}", line.trim_start())),
             _ => {}
         }
-        match reading.answer {
+        match answer {
+            Answer::Deploy { answer, .. } => drop(answer.send(match reply {
+                Reply::Refused { reason, .. } => Err(reason),
+                _ => outcome,
+            })),
             // A client that hung up meanwhile does not hear it.
             Answer::Client(answer) => drop(answer.send(reply)),
             Answer::List { id, .. } => {
@@ -292,7 +333,7 @@ impl Main {
             return refused(reason);
         }
         crate::urgent::here(new.realtime.then_some(new.rtprio));
-        let text = format!("reloaded by {by}:\n  {}", changes(&self.config, &fresh.config).join("\n  "));
+        let text = format!("reloaded by {by}:\n  {}", changes(&self.config, &fresh.config, &fresh.review).join("\n  "));
         self.log.switch(std::mem::take(&mut fresh.log));
         self.ops.use_agents(agents(&fresh.config, &self.folders, &self.agent, &self.post));
         self.alerts.reconfigure(&fresh.config.cluster.alerts, &scripts(&fresh.config, &self.folders));
@@ -305,14 +346,12 @@ impl Main {
         crate::director::reload(&self.folders);
         let tasks = tokio::runtime::Handle::current().metrics().num_alive_tasks();
         tracing::debug!(tasks, "asynchronous tasks after the reload");
-        let notes = std::mem::take(&mut fresh.notes);
+        let notes = std::mem::take(&mut fresh.check.warnings);
+        self.deploy.on_loaded(&fresh.config, std::mem::take(&mut fresh.sources));
         self.post.send(News::Reconfigured(Box::new(fresh.reloaded())));
         crate::storage::follow_wire_version(&self.config.cluster);
         self.fence_timeouts.abort();
         self.fence_timeouts = read_fence_timeouts(&self.config, &self.post);
-        let mut notes: Vec<String> = notes.split("\n\n").map(str::to_owned).collect();
-        // The last one only counts them.
-        notes.pop();
         Reply::Done { text, took_ms: began.elapsed().as_millis() as u64, notes }
     }
 }

@@ -3,7 +3,7 @@
 use crate::media::Ready;
 use crate::self_fence::Trigger;
 use hearth_config::Config;
-use hearth_controller::{Draft, Input, Output};
+use hearth_controller::{Draft, Input, Output, Precedence, Review};
 use hearth_net::Gate;
 use hearth_wire::KeyRing;
 use std::collections::BTreeSet;
@@ -49,6 +49,7 @@ impl Persist {
 /// Files that are taken over, with what was opened for them beforehand.
 pub(crate) struct Reloaded {
     pub(crate) config: Config,
+    pub(crate) precedence: Precedence,
     pub(crate) ring: KeyRing,
     pub(crate) ports: Vec<Ready>,
     /// A gate where there was none.
@@ -62,7 +63,10 @@ pub(crate) struct MayReload {
     pub(crate) config: Config,
     /// Numbers of the keys that they do not have any more.
     pub(crate) keys_gone: BTreeSet<u8>,
-    pub(crate) answer: tokio::sync::oneshot::Sender<Vec<String>>,
+    /// Their resources whose agent is not installed here.
+    pub(crate) lacking: BTreeSet<hearth_types::ResourceId>,
+    /// Gets the objections, and the comparison with the cluster's resources.
+    pub(crate) answer: tokio::sync::oneshot::Sender<(Vec<String>, Review)>,
 }
 
 /// To the core loop.

@@ -2,6 +2,8 @@
 
 mod lacking;
 
+pub(crate) use lacking::missing_agents;
+
 use crate::files::System;
 use crate::messages::{News, Post};
 use crate::urgent;

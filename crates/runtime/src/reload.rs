@@ -1,52 +1,59 @@
 //! A reload under way: the three files are read beside everything else, then used or refused whole.
 
+mod job;
+
+pub(crate) use job::{Edit, Job, Outcome};
+
+use crate::deploy::{config_files, edit, with_files};
 use crate::files::{self, NOT_STARTED};
 use crate::hidden;
 use crate::log::Opened;
 use crate::media::{self, Ready};
 use crate::messages::{MayReload, News, Post, Reloaded};
+use crate::network::missing_agents;
 use crate::self_fence::Trigger;
 use crate::setup::{DaemonError, Folders, evaluated, parsed, ring, sources};
 use crate::signers::keys_gone;
 use crate::sys;
 use crate::sys::STACK;
 use hearth_config::{ClusterConfig, Config, ListChange, Sources, reload_refusals, with_devices_of};
-use hearth_control::Reply;
+use hearth_control::{FileCheck, Reply};
+use hearth_controller::{Precedence, Review};
 use hearth_net::Gate;
+use hearth_types::ResourceId;
 use hearth_wire::KeyRing;
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
 /// Longest that reading the files may take, or the next reload would wait for it.
 const READ_WITHIN: Duration = Duration::from_secs(10);
 
-/// What is changed in the files before they are read.
-#[derive(Clone, Debug)]
-pub(crate) enum Edit {
-    /// The list of nodes in ha.cf.
-    List(ListChange),
-    /// All of resources.crm but its fence devices.
-    Resources(String),
-}
+/// Writes the edited files.
+type Write = Box<dyn FnOnce() -> io::Result<()> + Send>;
 
-impl Edit {
-    /// For the log.
-    pub(crate) fn title(&self) -> String {
-        match self {
-            Edit::List(change) => format!("a change of the list of nodes ({})", change.node()),
-            Edit::Resources(_) => "a change of resources.crm for all nodes".to_owned(),
-        }
-    }
+/// The configuration that the daemon is running, and where its files are.
+pub(crate) struct Running {
+    pub(crate) folders: Folders,
+    pub(crate) node: Option<String>,
+    pub(crate) config: Config,
+    pub(crate) sources: Arc<Sources>,
 }
 
 /// Good files, and what they name that must be there first.
 pub(crate) struct Fresh {
-    /// The file to be written before they are taken over: its path and its bytes.
-    write: Option<(PathBuf, Vec<u8>)>,
+    write: Option<Write>,
+    pub(crate) sources: Sources,
     pub(crate) config: Config,
-    /// Warnings and notes, rendered.
-    pub(crate) notes: String,
+    /// What loading them would mean on this node.
+    pub(crate) check: FileCheck,
+    /// What it would mean for the cluster's resources.
+    pub(crate) review: Review,
+    /// The resources whose agent is not installed here.
+    lacking: BTreeSet<ResourceId>,
+    precedence: Precedence,
     pub(crate) log: Opened,
     pub(crate) ring: KeyRing,
     ports: Vec<Ready>,
@@ -58,19 +65,23 @@ impl Fresh {
     /// Reads the three files and opens what they name and nobody has open yet; the names that it resolves and the disks
     /// may make it wait. An unchanged log file is opened anew too, so that whoever moves it away (logrotate) gets a fresh
     /// one.
-    fn open(folders: &Folders, node: Option<&str>, old: &Config, edit: Option<&Edit>) -> Files {
-        let mut sources = sources(folders, node).map_err(of_a_reload)?;
-        let write = match edit {
-            Some(change) => Some(edited(folders, node, old, change, &mut sources)?),
-            None => None,
-        };
-        let read = hearth_config::parse(&sources, &files::System::new(&folders.config));
+    fn open(running: &Running, job: &Job) -> Files {
+        let Running { folders, config: old, .. } = running;
+        let mut sources = sources(folders, running.node.as_deref()).map_err(of_a_reload)?;
+        let (edit, mut check) = (job.edit.as_ref(), FileCheck::default());
+        let write = edit.map(|edit| apply_edit(running, edit, &mut sources, &mut check)).transpose()?.flatten();
+        let system = files::System::new(&folders.config);
+        let read = hearth_config::parse(&sources, &system);
         let blockers: Vec<_> = read.complaints.iter().filter(|complaint| complaint.blocks_changes()).cloned().collect();
         let (config, notes) = evaluated(&sources, read).map_err(of_a_reload)?;
         // `hearth configure` checks its own changes, and a node must accept the file that its cluster has agreed on.
-        if edit.is_none() && config.rules.digest() != old.rules.digest() && !blockers.is_empty() {
+        let is_unchecked = matches!(edit, None | Some(Edit::Check(_)));
+        if is_unchecked && config.rules.digest() != old.rules.digest() && !blockers.is_empty() {
             return Err(DaemonError::Configuration(files::render(&sources, &blockers, false)));
         }
+        check.warnings = notes.split("\n\n").map(str::to_owned).collect();
+        // The last one only counts them.
+        check.warnings.pop();
         hidden::learn_files(&config);
         if let Some(Edit::List(change)) = edit
             && config.cluster.nodes != change.applied_to(&old.cluster.nodes)
@@ -79,9 +90,12 @@ impl Fresh {
                 format!("the `node` lines of ha.cf cannot be changed for {}: write them by hand", change.node());
             return Err(DaemonError::Configuration(format!("{reason}, on every node, and `hearth reload`")));
         }
-        let refusals = reload_refusals(old, &config);
-        if !refusals.is_empty() {
-            return Err(DaemonError::Configuration(refusals.join("\n")));
+        check.needs_restart = reload_refusals(old, &config);
+        // Nodes with a new name do not recognise those with the old one, so they cannot be restarted in turn.
+        let is_renamed = (&old.cluster.name, &old.cluster.local) != (&config.cluster.name, &config.cluster.local);
+        let may_restart = matches!(edit, Some(Edit::Check(_) | Edit::Version { .. })) && !is_renamed;
+        if !check.needs_restart.is_empty() && !may_restart {
+            return Err(DaemonError::Configuration(check.needs_restart.join("\n")));
         }
         let open = || -> Result<_, String> {
             let ring = ring(&config)?;
@@ -94,28 +108,22 @@ impl Fresh {
             Ok((ring, log, ports, gate.map_err(|error| format!("`gate yes`: {error}"))?, trigger))
         };
         let (ring, log, ports, gate, trigger) = open().map_err(DaemonError::Configuration)?;
-        Ok(Fresh { write, config, notes, log, ring, ports, gate, trigger })
+        let (lacking, precedence, review) = (missing_agents(&config, &system), job.precedence(), Review::default());
+        Ok(Fresh { write, sources, config, check, review, lacking, precedence, log, ring, ports, gate, trigger })
     }
 
-    /// Reads, and asks the core loop whether what it read would harm what runs.
-    /// With an `edit`, a file as it would be; it is written, if that is meant, when nothing speaks against it.
-    pub(crate) async fn read(
-        folders: Folders,
-        node: Option<String>,
-        old: Config,
-        post: Post,
-        edit: Option<(Edit, bool)>,
-    ) -> Files {
+    /// Reads the files, and asks the core loop whether they would harm what runs. If they would not, and the job is to be
+    /// committed, its edit is written.
+    pub(crate) async fn read(running: Running, post: Post, job: Job) -> Files {
         let failed =
             |error: &dyn std::fmt::Display| DaemonError::Configuration(format!("reading them failed: {error}"));
-        let keys = old.keys.clone();
-        let commit = edit.as_ref().is_some_and(|(_, commit)| *commit);
+        let keys = running.config.keys.clone();
         let (done, opened) = tokio::sync::oneshot::channel();
         // A thread of its own: one that hangs on a dead disk for good keeps nobody else waiting.
         let read = move || {
-            let read = Fresh::open(&folders, node.as_deref(), &old, edit.as_ref().map(|(change, _)| change));
+            let read = Fresh::open(&running, &job);
             // Nobody waits for what comes too late.
-            drop(done.send(read));
+            drop(done.send((read, job)));
         };
         std::thread::Builder::new()
             .name("reload".into())
@@ -126,17 +134,23 @@ impl Fresh {
             let why = "a disk that they lie on, or the name server for a host that they name, does not answer";
             DaemonError::Configuration(format!("the files were not read within {READ_WITHIN:?}: {why}"))
         })?;
-        let mut fresh = opened.map_err(|error| failed(&error))??;
+        let (fresh, job) = opened.map_err(|error| failed(&error))?;
+        let mut fresh = fresh?;
         let (answer, answered) = tokio::sync::oneshot::channel();
-        let keys_gone = keys_gone(&keys, &fresh.config.keys);
-        post.send(News::MayReload(Box::new(MayReload { config: fresh.config.clone(), keys_gone, answer })));
-        let objections = answered.await.map_err(|error| failed(&error))?;
-        if !objections.is_empty() {
-            return Err(DaemonError::Configuration(objections.join("\n")));
+        let (keys_gone, lacking) = (keys_gone(&keys, &fresh.config.keys), std::mem::take(&mut fresh.lacking));
+        post.send(News::MayReload(Box::new(MayReload { config: fresh.config.clone(), keys_gone, lacking, answer })));
+        (fresh.check.objections, fresh.review) = answered.await.map_err(|error| failed(&error))?;
+        let is_witness = fresh.config.resources.is_witness(&fresh.config.cluster.local);
+        let missing = fresh.review.missing.iter().map(ToString::to_string).collect();
+        fresh.check.missing = (!is_witness).then_some(missing);
+        (fresh.check.undone, fresh.check.is_current) = (fresh.review.undone.clone(), fresh.review.is_current);
+        fresh.review.is_stale &= fresh.precedence == Precedence::UnlessOutdated;
+        let refusals = job.refusals(&fresh.check.objections, &fresh.review);
+        if !refusals.is_empty() {
+            return Err(DaemonError::Configuration(refusals.join("\n")));
         }
-        if let Some((path, bytes)) = fresh.write.take().filter(|_| commit) {
-            let written = tokio::task::spawn_blocking(move || files::replace(&path, &bytes));
-            let written = written.await.map_err(|error| failed(&error))?;
+        if let Some(write) = fresh.write.take().filter(|_| job.commit) {
+            let written = tokio::task::spawn_blocking(write).await.map_err(|error| failed(&error))?;
             written.map_err(|error| DaemonError::Configuration(error.to_string()))?;
         }
         Ok(fresh)
@@ -144,40 +158,71 @@ impl Fresh {
 
     /// What the core loop takes over.
     pub(crate) fn reloaded(self) -> Reloaded {
-        let Fresh { config, ring, ports, gate, trigger, .. } = self;
-        Reloaded { config, ring, ports, gate, trigger }
+        let Fresh { config, precedence, ring, ports, gate, trigger, .. } = self;
+        Reloaded { config, precedence, ring, ports, gate, trigger }
     }
 }
 
-/// A file with a change: what is to be written, in place of what was read. Only where the files are what runs, or
-/// somebody's half of another change would be taken over with it.
-fn edited(
-    folders: &Folders,
-    node: Option<&str>,
-    old: &Config,
+/// Changes the texts that were `read` from disk, and returns what would write that change.
+fn apply_edit(
+    running: &Running,
     edit: &Edit,
     read: &mut Sources,
-) -> Result<(PathBuf, Vec<u8>), DaemonError> {
-    let refused = |text: String| DaemonError::Configuration(text);
-    let (config, _) = parsed(&sources(folders, node)?, folders).map_err(of_a_reload)?;
-    if config != *old {
-        let text = "the files here differ from what runs: `hearth reload` first, or put them back";
-        return Err(refused(text.to_owned()));
-    }
-    let change = match edit {
-        Edit::List(change) => change,
-        Edit::Resources(text) => {
-            let own = read.crm.take().unwrap_or_default();
-            let text = with_devices_of(text, &own);
-            read.crm = Some(text.clone());
-            return Ok((folders.config.join("resources.crm"), text.into_bytes()));
+    check: &mut FileCheck,
+) -> Result<Option<Write>, DaemonError> {
+    let (folders, on_disk) = (running.folders.clone(), config_files(read));
+    let replacing =
+        |path: std::path::PathBuf, bytes: Vec<u8>| -> Write { Box::new(move || files::replace(&path, &bytes)) };
+    check.has_key_edits = read.authkeys != running.sources.authkeys;
+    match edit {
+        Edit::List(change) => {
+            edit_list(running, change, read).map(|bytes| Some(replacing(folders.config.join("ha.cf"), bytes)))
         }
-    };
-    let path = folders.config.join("ha.cf");
+        Edit::Resources(text) => {
+            require_unedited(running)?;
+            let text = with_devices_of(text, &read.crm.take().unwrap_or_default());
+            read.crm = Some(text.clone());
+            Ok(Some(replacing(folders.config.join("resources.crm"), text.into_bytes())))
+        }
+        Edit::Check(files) | Edit::Version { files, .. } => {
+            let has_edits = edit::has_edits(&folders, &on_disk, &running.sources);
+            check.overwrites_edits = has_edits && on_disk != *files;
+            *read = Sources { authkeys: running.sources.authkeys.clone(), ..with_files(read, files) };
+            let (files, is_kept) =
+                (files.clone(), has_edits && matches!(edit, Edit::Version { keeps_edits: true, .. }));
+            Ok((!is_kept).then(|| -> Write { Box::new(move || edit::install(&folders, &on_disk, &files)) }))
+        }
+        Edit::Keys(_) if check.has_key_edits => {
+            Err(DaemonError::Configuration("authkeys was edited: run `hearth reload`, or undo the edit".to_owned()))
+        }
+        Edit::Keys(step) => {
+            let text = edit::rotated(&running.config.keys, step).map_err(DaemonError::Configuration)?;
+            *read = Sources { authkeys: Some(text.clone()), ..with_files(read, &config_files(&running.sources)) };
+            Ok(Some(replacing(folders.config.join("authkeys"), text.into_bytes())))
+        }
+    }
+}
+
+/// Refuses to edit files that differ from the running ones, which would load somebody's unfinished change too.
+fn require_unedited(running: &Running) -> Result<(), DaemonError> {
+    let (config, _) =
+        parsed(&sources(&running.folders, running.node.as_deref())?, &running.folders).map_err(of_a_reload)?;
+    if config == running.config {
+        return Ok(());
+    }
+    let text = "the files here differ from what runs: `hearth reload` first, or put them back";
+    Err(DaemonError::Configuration(text.to_owned()))
+}
+
+/// Changes the node list in the ha.cf that was `read`, and returns the bytes of the new file.
+fn edit_list(running: &Running, change: &ListChange, read: &mut Sources) -> Result<Vec<u8>, DaemonError> {
+    let refused = |text: String| DaemonError::Configuration(text);
+    require_unedited(running)?;
+    let path = running.folders.config.join("ha.cf");
     let (text, form) = files::editable(&files::to_edit(&path).map_err(|error| refused(error.to_string()))?);
     let bytes = form.bytes(&change.edit(&text).map_err(refused)?);
     read.ha_cf = Some(files::decoded(&bytes).map_err(refused)?);
-    Ok((path, bytes))
+    Ok(bytes)
 }
 
 /// The complaints of a start in the words of a reload.
@@ -201,6 +246,8 @@ pub(crate) enum Answer {
     Client(tokio::sync::oneshot::Sender<Reply>),
     /// The controller, which has a change for the files, to be made or only to be tried.
     List { id: u64, commit: bool },
+    /// [`crate::deploy`], likewise.
+    Deploy { answer: tokio::sync::oneshot::Sender<Result<Outcome, String>>, commit: bool },
 }
 
 /// A reload under way.
@@ -242,8 +289,8 @@ pub(crate) fn try_realtime(old: &ClusterConfig, new: &ClusterConfig) -> Result<(
     Ok(())
 }
 
-/// What differs, for people, one line each.
-pub(crate) fn changes(old: &Config, new: &Config) -> Vec<String> {
+/// Lists what changes, one line each: the settings against this node's, the resources against those that the cluster runs.
+pub(crate) fn changes(old: &Config, new: &Config, review: &Review) -> Vec<String> {
     let (a, b) = (&old.cluster, &new.cluster);
     let parts = [
         ("times", a.timing != b.timing),
@@ -273,24 +320,16 @@ pub(crate) fn changes(old: &Config, new: &Config) -> Vec<String> {
     if old.keys != new.keys {
         changed.push("authkeys".to_owned());
     }
-    if old.resources.witnesses != new.resources.witnesses {
-        changed.push("ha.cf: witness".to_owned());
+    if review.is_stale {
+        let missed = if review.undone.is_empty() { "a newer change".to_owned() } else { review.undone.join(", ") };
+        changed.push(format!("the resources in these files are outdated, and were not applied; they lack {missed}"));
+        changed.push("to update the files, run `hearth apply` on a node that has the current ones".to_owned());
+    } else {
+        changed.extend(review.differences.iter().cloned());
     }
-    if old.resources.auto_failback != new.resources.auto_failback {
-        let on = new.resources.auto_failback == hearth_types::AutoFailback::On;
-        let what = if on { "on: groups move to their preferred node" } else { "off: groups stay where they are" };
-        changed.push(format!("ha.cf: auto_failback is {what}"));
+    if changed.is_empty() && old.resources != new.resources {
+        changed.push("the resources in these files are now those that the cluster runs".into());
     }
-    let (before, after) = (&old.resources.groups, &new.resources.groups);
-    for group in after {
-        match before.iter().find(|known| known.id == group.id) {
-            None => changed.push(format!("group {} is new", group.id)),
-            Some(known) if known != group => changed.push(format!("group {} differs", group.id)),
-            Some(_) => {}
-        }
-    }
-    let gone = before.iter().filter(|known| after.iter().all(|group| group.id != known.id));
-    changed.extend(gone.map(|group| format!("group {} is gone", group.id)));
     if changed.is_empty() && old != new {
         changed.push("the order of lines, or what takes effect with the next start".into());
     }

@@ -14,3 +14,4 @@ mod migration;
 mod overrides;
 mod random;
 mod rules;
+mod versions;

@@ -51,6 +51,7 @@ fn kind(entry: &Entry) -> &'static str {
         Entry::Clear { .. } => "clear",
         Entry::Maintain { .. } => "maintain",
         Entry::Rewrite { .. } => "rewrite",
+        Entry::Version { .. } => "version",
         Entry::Aged { .. } => "aged",
         Entry::RaiseWire { .. } => "raise the wire version",
         Entry::Epoch { .. } => "epoch",
@@ -58,7 +59,7 @@ fn kind(entry: &Entry) -> &'static str {
     }
 }
 
-const KINDS: usize = 34;
+const KINDS: usize = 35;
 
 fn attribute(of: Holder) -> Vec<AttributeChange> {
     vec![AttributeChange { of, name: "x".into(), value: Some("1".into()) }]
@@ -137,6 +138,7 @@ fn entries(it: &Cluster) -> Vec<(&'static str, Entry)> {
         ("", Entry::Failback { request: request(1), groups: vec!["10.0.0.1".into()], by: "root".into() }),
         ("", Entry::Clear { request: request(1), subject: ClearSubject::All }),
         ("it", maintain(request(1))),
+        ("version", Entry::Version { request: request(1), version: crate::versions::version(1, 7) }),
         ("standby", Entry::Override { request: request(1), change: Override::Standby(name()), by: "root".into() }),
         ("", Entry::Limit { group: "10.0.0.1".into(), from: Some("web".into()), reason: "test".into() }),
         ("", Entry::Graph { digest: it.0.digest, source: Default::default() }),

@@ -101,6 +101,7 @@ pub(crate) fn parse(sources: &Sources, environment: &dyn Environment, report: &m
         return file;
     };
     let mut reader = Reader { file, environment, report, in_device: false };
+    let mut media_before = BTreeMap::new();
     let mut seen: BTreeMap<&str, Range<usize>> = BTreeMap::new();
     let mut begins = Vec::new();
     for (start, line) in lines(text) {
@@ -130,6 +131,13 @@ pub(crate) fn parse(sources: &Sources, environment: &dyn Environment, report: &m
             reader.report.push(wrong.label("goes on in the next line").help("write both lines as one"));
             reader.in_device = true;
             continue;
+        }
+        if ["udpport", "baud"].contains(&name.text) {
+            // These count for the media below them, so they may be set again after one.
+            let media = reader.file.cluster.media.len();
+            if media_before.insert(name.text, media).is_some_and(|before| before < media) {
+                seen.remove(name.text);
+            }
         }
         let is_repeated = REPEATED.contains(&name.text) || failing::names_one(name.text, &split[1..]);
         if let Some(first) = seen.get(name.text).filter(|_| !is_repeated) {

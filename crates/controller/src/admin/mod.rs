@@ -6,8 +6,11 @@ pub(crate) mod move_groups;
 pub(crate) mod overrides;
 pub(crate) mod release;
 pub(crate) mod reload;
+pub(crate) mod review;
 pub(crate) mod rewrite;
 pub(crate) mod shutdown;
+pub(crate) mod stop_all;
+pub(crate) mod versions;
 
 use crate::admin::maintenance::{refused_by_maintenance, way_to_move};
 use crate::cluster::Cluster;

@@ -1,12 +1,13 @@
 //! `hearth node standby` and `online`, and `hearth resource stop`, `start` and `restart`.
 
 use crate::admin::maintenance::refused_by_maintenance;
+use crate::admin::versions::require_wire_version;
 use crate::cluster::Cluster;
 use crate::effects::refused;
 use crate::requests::names::{Named, find};
 use crate::requests::overrides::is_running;
 use crate::requests::{Goal, Requests, Wish};
-use hearth_cib::{Entry, OVERRIDES_FROM, Override, Record};
+use hearth_cib::{Entry, Override, Record};
 use hearth_control::{Reply, ResourceAction};
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec, plain_name};
 use std::collections::BTreeSet;
@@ -160,11 +161,7 @@ pub(crate) fn overriding(
     wait: bool,
     by: &str,
 ) -> Result<Wish, Reply> {
-    let wire = cluster.in_use();
-    if wire < OVERRIDES_FROM {
-        let reason = format!("protocol version {wire} is in use, and this command needs {OVERRIDES_FROM}");
-        return Err(refused(reason, cluster.wire_version_note().as_deref(), false));
-    }
+    require_wire_version(cluster)?;
     let Command { change, groups } = command;
     let request = requests.next_request(cluster);
     let told = format!("{change} by {by}");

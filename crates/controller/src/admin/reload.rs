@@ -108,6 +108,9 @@ pub(crate) fn objections_to_list(lease: &Lease, cluster: &Cluster, nodes: &[Node
     if let Some(record) = cluster.record().filter(|record| record.node_order == nodes) {
         return gone.filter_map(|name| cluster.objection_to_loss(record, name)).collect();
     }
+    if let Some(refusal) = hearth_config::list_refusal(old, nodes) {
+        return vec![refusal];
+    }
     let Some(record) = cluster.ledger().record().filter(|_| lease.confirmed() && cluster.has_quorum()) else {
         let why = "the list of nodes cannot change while this node has no quorum";
         return vec![format!("{why}: wait until `hearth status` shows every node online, or restart hearthd")];

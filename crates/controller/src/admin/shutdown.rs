@@ -1,6 +1,7 @@
 //! Stopping in order (R-LEAVE-1): what runs here moves away, the voters shrink, then the daemon exits.
 
 use crate::admin::maintenance::kept_down;
+use crate::admin::stop_all::{is_needed, stopped_together};
 use crate::agreement::message::PeerMessage;
 use crate::agreement::{Agreement, REPEAT};
 use crate::cluster::quorum::Protocol;
@@ -120,7 +121,8 @@ pub(crate) fn end_shutdown(
     shutdown: &mut Shutdown,
 ) {
     let empty = !resources.executor().holds_anything();
-    if empty && !shutdown.finished && !(leaving.is_missed && leaving.has_successor) {
+    let is_needed = shutdown.together.as_ref().is_some_and(|together| is_needed(cluster, together));
+    if empty && !shutdown.finished && !is_needed && !(leaving.is_missed && leaving.has_successor) {
         shutdown.finished = true;
         fx.beat_now = true;
         if cluster.ledger().is_sole() && cluster.peer().is_some() {
@@ -137,7 +139,11 @@ pub(crate) fn end_shutdown(
     fx.events.record_cause(now, Severity::Info, "stopped", cluster.local().clone(), text.clone());
     let took_ms = now.since(shutdown.since).as_millis() as u64;
     for token in &shutdown.tokens {
-        fx.reply(*token, Reply::Done { text: text.clone(), took_ms, notes: kept_down(cluster) }, false);
+        let reply = match &shutdown.together {
+            Some(together) => stopped_together(cluster, together, took_ms),
+            None => Reply::Done { text: text.clone(), took_ms, notes: kept_down(cluster) },
+        };
+        fx.reply(*token, reply, false);
     }
     lease.close_watchdog(resources, fx);
     fx.out.push(Output::Halt { reason: text });

@@ -64,6 +64,15 @@ pub(crate) enum PeerMessage {
     ForeignAddresses(ForeignAddresses),
     /// Whether the sender is adopting. An older daemon drops this message too.
     Adopting(bool),
+    /// Encrypted bytes for the receiver's driver. From [`hearth_cib::VERSIONS_FROM`] on.
+    Encrypted(Vec<u8>),
+    /// All nodes are to shut down. Repeated until the sender has; from the same version on.
+    StopAll {
+        /// The user and node that gave the command.
+        by: String,
+        /// Whether the sender has stopped all its resources.
+        is_idle: bool,
+    },
 }
 
 /// Something that all copies of a resource hear (`notify`).
@@ -106,6 +115,8 @@ impl PeerMessage {
             PeerMessage::Propose(_)
             | PeerMessage::WantsToLeave
             | PeerMessage::Leave { .. }
+            | PeerMessage::StopAll { .. }
+            | PeerMessage::Encrypted(_)
             | PeerMessage::List(_)
             | PeerMessage::ListSaid { .. }
             | PeerMessage::Notice(_)

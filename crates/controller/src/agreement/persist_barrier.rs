@@ -115,7 +115,7 @@ pub fn overtakes(output: &Output) -> bool {
     let tells = |reply: &Reply| {
         let answer =
             matches!(reply, Reply::Status { .. } | Reply::State { .. } | Reply::Timeline { .. } | Reply::Why { .. });
-        answer || matches!(reply, Reply::Refused { .. } | Reply::Overtaken)
+        answer || matches!(reply, Reply::History { .. } | Reply::Refused { .. } | Reply::Overtaken)
     };
     if let Output::Reply { reply, .. } = output {
         return tells(reply);

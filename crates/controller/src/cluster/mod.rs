@@ -19,7 +19,7 @@ mod reload;
 mod reports;
 pub(crate) mod rollback;
 mod settings;
-mod shutdown;
+pub(crate) mod shutdown;
 pub(crate) mod signs_of_life;
 pub(crate) mod storage_health;
 pub(crate) mod unmanaged;
@@ -205,6 +205,9 @@ pub(crate) struct Shutdown {
     /// When the DC was last asked.
     pub said_at: Timestamp,
     pub halted: bool,
+    /// Set by `hearth stop --all`.
+    #[serde(default)]
+    pub together: Option<shutdown::Together>,
 }
 
 impl Cluster {

@@ -3,7 +3,20 @@
 use crate::cluster::{Cluster, Shutdown};
 use crate::effects::Effects;
 use crate::effects::event::{STOPPING, Severity};
-use hearth_types::{NodeName, Timestamp};
+use hearth_types::{Incarnation, NodeName, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The progress of a shutdown of all nodes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Together {
+    /// The daemons that are to stop too. One that is started again meanwhile keeps running.
+    pub runs: BTreeMap<NodeName, Incarnation>,
+    /// Those that have reported that all their resources are stopped.
+    pub idle: BTreeSet<NodeName>,
+    /// When they were last told, and whether this node was idle then.
+    pub told: Option<(Timestamp, bool)>,
+}
 
 impl Cluster {
     pub(crate) fn begin_shutdown(&mut self, fx: &mut Effects, now: Timestamp, by: String, token: Option<u64>) {
@@ -22,7 +35,25 @@ impl Cluster {
             leave_at: None,
             said_at: Timestamp::ZERO,
             halted: false,
+            together: None,
         });
+    }
+
+    /// Shuts this node down together with all others. No node is left to take over, so every resource stops in place.
+    pub(crate) fn begin_cluster_shutdown(&mut self, fx: &mut Effects, now: Timestamp, by: String, token: Option<u64>) {
+        self.begin_shutdown(fx, now, by, token);
+        let Some(shutdown) = self.shutdown.as_mut().filter(|shutdown| shutdown.together.is_none()) else { return };
+        let alive = self.members.peers().filter(|(_, peer)| peer.is_alive());
+        let runs: BTreeMap<_, _> = alive.filter_map(|(name, peer)| Some((name.clone(), peer.incarnation?))).collect();
+        self.leaving.extend(runs.keys().cloned());
+        shutdown.together = Some(Together { runs, idle: BTreeSet::new(), told: None });
+    }
+
+    /// Records that `peer`, which stops together with this node, has stopped all its resources.
+    pub(crate) fn on_peer_idle(&mut self, peer: &NodeName) {
+        if let Some(together) = self.shutdown.as_mut().and_then(|shutdown| shutdown.together.as_mut()) {
+            together.idle.insert(peer.clone());
+        }
     }
 
     /// Stores the progress of the shutdown.

@@ -121,6 +121,15 @@ fn tell_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry
             (Severity::Info, "failure-aged", resource.to_string(), text)
         }
         Entry::Maintain { subject, begins, order, .. } => maintenance(subject, *begins, &order.by),
+        Entry::Version { version, .. } => {
+            let is_listed = cluster.record().is_some_and(|record| record.versions.list.contains(version));
+            if !is_listed || !version.kind.is_installed() {
+                return;
+            }
+            let hearth_types::ConfigVersion { number, by, node, comment, .. } = version;
+            let text = format!("Configuration version {number} was applied by {by} on {node}: {comment}.");
+            (Severity::Info, "version-applied", "record".to_owned(), text)
+        }
         Entry::Rewrite { by, .. } => {
             let text = format!("resources.crm was changed by {by}.");
             (Severity::Info, "resources-changed", "record".to_owned(), text)

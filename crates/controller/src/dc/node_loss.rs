@@ -12,7 +12,7 @@ use crate::fencing::Fencing;
 use crate::fencing::failed_stop::lose_unstopped;
 use crate::lease::{EXPIRES_WITHIN, Lease, PETS_WITHIN};
 use crate::requests::Requests;
-use hearth_cib::{Entry, LEASE_VOTERS, MemberState, NodeRecord};
+use hearth_cib::{Entry, LEASE_VOTERS, MemberState, NodeRecord, Record};
 use hearth_types::fence::reset::reset_within;
 use hearth_types::{Admission, NodeName, ResourceId, Timestamp, by_any_clock};
 use std::collections::BTreeSet;
@@ -124,7 +124,9 @@ fn prove(cluster: &mut Cluster, epoch: &EpochState, fx: &mut Effects, now: Times
 /// Odd lists only, or a voter would be given up for nothing.
 pub(crate) fn shrink_voters(cluster: &mut Cluster, lease: &Lease, now: Timestamp) {
     let Some(record) = cluster.ledger().record() else { return };
-    let (mut gone, voters) = (gone_voters(lease, cluster, now, record), record.voters.len());
+    let third = removed_third_voter(cluster, record);
+    let mut gone = third.clone().map_or_else(|| gone_voters(lease, cluster, now, record), |voter| vec![voter]);
+    let voters = record.voters.len();
     if gone.is_empty()
         || cluster.ledger().has_undecided()
         || !cluster.ledger().accepted_end().is_empty()
@@ -135,7 +137,7 @@ pub(crate) fn shrink_voters(cluster: &mut Cluster, lease: &Lease, now: Timestamp
     // Whom ha.cf does not name any more does not come back: its vote goes, whatever number stays.
     let listed = &cluster.config().cluster.nodes;
     let left: Vec<NodeName> = gone.iter().filter(|name| !listed.contains(name)).cloned().collect();
-    if !left.is_empty() && voters - left.len() >= LEASE_VOTERS {
+    if !left.is_empty() && (voters - left.len() >= LEASE_VOTERS || third.is_some()) {
         cluster.ledger_mut().remove_voters(&left);
         return;
     }
@@ -145,4 +147,15 @@ pub(crate) fn shrink_voters(cluster: &mut Cluster, lease: &Lease, now: Timestamp
     if !gone.is_empty() && voters - gone.len() >= LEASE_VOTERS && !has_spare(cluster) {
         cluster.ledger_mut().remove_voters(&gone);
     }
+}
+
+/// Returns the third voter if the other two are to become a pair (R-LEDGER-4): it runs nothing, and both have removed it from
+/// their ha.cf. Neither gets a permit until the cluster state has dropped its name too, which needs both of them again.
+fn removed_third_voter(cluster: &Cluster, record: &Record) -> Option<NodeName> {
+    let peer = cluster.peer().filter(|_| record.voters.len() == LEASE_VOTERS)?;
+    let heartbeat = cluster.voter_heartbeat(record.voters.iter().find(|voter| voter.name == peer)?)?;
+    let third =
+        record.voters.iter().map(|voter| &voter.name).find(|name| **name != peer && *name != cluster.local())?;
+    (heartbeat.digest.0 == cluster.digest().0 && cluster.objection_to_loss(record, third).is_none())
+        .then(|| third.clone())
 }

@@ -195,6 +195,13 @@ impl Node {
                 let by = format!("hearth node remove by {by} on {from}");
                 self.cluster.begin_shutdown(&mut self.fx, now, by, None);
             }
+            PeerMessage::StopAll { by, is_idle } => {
+                self.cluster.begin_cluster_shutdown(&mut self.fx, now, by, None);
+                if is_idle {
+                    self.cluster.on_peer_idle(from);
+                }
+            }
+            PeerMessage::Encrypted(payload) => self.fx.out.push(Output::FromPeer { node: from.clone(), payload }),
             PeerMessage::List(asked) => self.node_changes.take_asked(&self.cluster, &mut self.agreement, from, asked),
             PeerMessage::ListSaid { run, number, commit, said } if run == self.cluster.incarnation() => {
                 self.node_changes.take_list_said(from, number, commit, said);

@@ -6,9 +6,12 @@ mod people;
 mod running;
 
 use crate::admin::change_nodes::NodeChanges;
+use crate::admin::review::Precedence;
 use crate::admin::rewrite::Rewriting;
 use crate::admin::shutdown::shutdown_deadline;
+use crate::admin::versions::{Installer, report_failure};
 use crate::agreement::Agreement;
+use crate::agreement::message::PeerMessage;
 use crate::alerts::{send_alerts, take_alert};
 use crate::cluster::Cluster;
 use crate::dc::Dc;
@@ -46,6 +49,8 @@ pub(crate) struct Node {
     pub node_changes: NodeChanges,
     #[serde(default)]
     pub rewriting: Rewriting,
+    #[serde(default)]
+    pub installer: Installer,
     pub fx: Effects,
     /// When time alone brings something next, as of the last input.
     pub due: (Timestamp, TimerKind),
@@ -217,7 +222,12 @@ impl Node {
                 self.fencing.forget_fence_request(token);
                 self.fx.alerts.forget_request(token);
             }
-            Input::Reconfigured(config) => self.reconfigure(now, *config),
+            Input::Reconfigured(config) => self.reconfigure(now, *config, Precedence::UnlessOutdated),
+            Input::Installed { config, precedence } => self.reconfigure(now, *config, precedence),
+            Input::NotInstalled { number, reason } => report_failure(&self.cluster, &mut self.fx, now, number, &reason),
+            Input::ToPeer { node, payload } => {
+                self.agreement.send_to(&self.cluster, &node, &PeerMessage::Encrypted(payload));
+            }
             Input::ListChanged { id, result } => {
                 self.rewriting.take_file_written(&self.cluster, &mut self.fx, now, id, &result);
                 self.node_changes.take_list_changed(&self.cluster, &mut self.agreement, id, result);
@@ -353,6 +363,7 @@ impl Node {
         }
         self.node_changes.go_on_with_list(&self.cluster, &mut self.agreement, &mut self.fx, now);
         self.rewriting.go_on_with_file(&mut self.cluster, &mut self.agreement, &mut self.fx, now);
+        self.installer.follow(&self.cluster, &self.lease, &mut self.fx);
         self.go_on_with_shutdown(now);
     }
 

@@ -6,7 +6,9 @@ use crate::admin::maintenance::maintaining;
 use crate::admin::move_groups::to_move;
 use crate::admin::overrides::{overriding, resource_command, standby_command};
 use crate::admin::release::releasing;
+use crate::admin::review::Precedence;
 use crate::admin::rewrite::leaves_resources_to_dc;
+use crate::admin::versions::{committing, history, require_wire_version};
 use crate::admin::{
     KNOWN_WITHIN, Moves, changeable, chosen, clearing, failing_back, maintenance, moving, refused_as_witness,
     subject_named,
@@ -63,7 +65,7 @@ impl Node {
             }
             Request::Clear { resource } => self.order_clear(now, token, resource.as_deref(), &by),
             Request::Release { name } => self.order_release(now, token, &name, &by),
-            Request::Reload => {
+            Request::Reload { .. } | Request::Files { .. } => {
                 // The driver reads files; it answers this one itself and never hands it on.
                 self.fx.reply(token, refused("this hearthd has no configuration files".to_owned(), None, false), false);
             }
@@ -111,10 +113,37 @@ impl Node {
             }
             Request::Drill { text } => announce_drill(&mut self.fx, &self.cluster, now, token, &text, &by),
             Request::AsDrill { order } => self.take_request(now, token, *order, format!("{by} as a drill")),
+            Request::History { for_change } => self.answer_history(token, for_change),
+            Request::CommitVersion { version } => {
+                let wish = changeable(&self.cluster, &self.lease, &self.epoch)
+                    .and_then(|_| committing(&mut self.requests, &self.cluster, version));
+                self.order(now, token, wish);
+            }
+            Request::StopAll => self.stop_all(now, token, &by),
             Request::Stop => {
                 self.cluster.begin_shutdown(&mut self.fx, now, format!("hearth stop by {by}"), Some(token))
             }
         }
+    }
+
+    fn answer_history(&mut self, token: u64, for_change: bool) {
+        let record = match self.cluster.record().filter(|_| !for_change) {
+            Some(record) => Ok(record),
+            None => changeable(&self.cluster, &self.lease, &self.epoch)
+                .and_then(|record| require_wire_version(&self.cluster).map(|()| record)),
+        };
+        let reply = record.map_or_else(|refusal| refusal, |record| history(&self.cluster, record));
+        self.fx.reply(token, reply, false);
+    }
+
+    /// `hearth stop --all`.
+    fn stop_all(&mut self, now: Timestamp, token: u64, by: &str) {
+        let has_peers = self.cluster.members().peers().any(|(_, peer)| peer.is_alive());
+        if let Some(refusal) = require_wire_version(&self.cluster).err().filter(|_| has_peers) {
+            return self.fx.reply(token, refusal, false);
+        }
+        let by = format!("hearth stop --all by {by} on {}", self.cluster.local());
+        self.cluster.begin_cluster_shutdown(&mut self.fx, now, by, Some(token));
     }
 
     /// Has decided what came of an order, or says why nothing did.
@@ -243,7 +272,7 @@ impl Node {
     }
 
     /// The files were read again and are good: what is decided about goes to the record, the rest is taken at once.
-    pub(super) fn reconfigure(&mut self, now: Timestamp, config: Config) {
+    pub(super) fn reconfigure(&mut self, now: Timestamp, config: Config, precedence: Precedence) {
         let (resources_before, gone) = (self.cluster.digest().1, self.cluster.gone_addresses(&config.cluster.nodes));
         let before = self.cluster.replace_config(now, config);
         let resources_differ = self.cluster.digest().1 != resources_before;
@@ -264,11 +293,9 @@ impl Node {
         if before.cluster.media != self.cluster.config().cluster.media {
             self.cluster.change_media(&mut self.fx, now, &before.cluster.media, &gone);
         }
-        let record_differs =
-            self.cluster.ledger().record().is_some_and(|record| record.digest != self.cluster.digest().1);
         // The first files are the DC's matter: they also say who the nodes are.
         let is_first = self.cluster.record().is_some_and(|record| record.node_order.is_empty());
-        if (resources_differ || record_differs) && !is_first && !leaves_resources_to_dc(&self.cluster) {
+        if precedence.proposes(&self.cluster, resources_differ) && !is_first && !leaves_resources_to_dc(&self.cluster) {
             let entry = self.cluster.own_configuration();
             if !self.agreement.submit(&mut self.cluster, vec![entry]) {
                 let text = "There is no quorum now: the new resources are applied when there is.".to_owned();

@@ -1,6 +1,7 @@
 //! What runs here: the executor is told what it has to know, and its orders are carried out.
 
 use crate::admin::shutdown::{ask_to_leave, end_shutdown, tell_partner};
+use crate::admin::stop_all::tell_all;
 use crate::epoch::give_way::{could_go_on, makes_room, say_that_nothing_runs};
 use crate::node::Node;
 use crate::resources::adoption::advance_adoption;
@@ -187,6 +188,8 @@ impl Node {
     /// Brings an orderly stop further.
     pub(super) fn go_on_with_shutdown(&mut self, now: Timestamp) {
         let Some(mut shutdown) = self.cluster.shutdown().cloned().filter(|shutdown| !shutdown.halted) else { return };
+        let is_idle = !self.resources.executor().holds_anything();
+        tell_all(&mut self.agreement, &self.cluster, now, &mut shutdown, is_idle);
         let leaving = ask_to_leave(&mut self.agreement, &self.cluster, now, &mut shutdown);
         if !leaving.follows_plan {
             // Nobody is there to take it, or it has been taken: what is left here is stopped.

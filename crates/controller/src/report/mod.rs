@@ -127,11 +127,14 @@ impl View<'_> {
             }
             if claimed.digest.1 != self.cluster.digest().1 {
                 notes.push(format!(
-                    "haresources on {name} differs from haresources here: make them the same, then `hearth reload` on both."
+                    "haresources on {name} differs from haresources here: run `hearth apply` on the node that has the right one."
                 ));
             }
         }
-        if self.cluster.ledger().record().is_some_and(|record| record.digest != self.cluster.digest().1) {
+        if crate::admin::review::is_outdated(self.cluster) {
+            let remedy = "run `hearth apply` on a node that has the current one";
+            notes.push(format!("haresources here differs from what runs, and is older: {remedy}."));
+        } else if self.cluster.ledger().record().is_some_and(|record| record.digest != self.cluster.digest().1) {
             notes.push("haresources here differs from what runs: `hearth reload` applies it.".to_owned());
         }
         notes.extend(self.cluster.list_note());

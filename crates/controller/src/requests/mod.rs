@@ -295,6 +295,7 @@ pub(crate) fn requests_of_this_epoch(cluster: &Cluster) -> Vec<String> {
         Entry::Failback { by, .. } => Some(by.clone()),
         Entry::Override { change, by, .. } => Some(format!("{change} by {by}")),
         Entry::Clear { request, .. } => Some(format!("clear {request}")),
+        Entry::Version { version, .. } => Some(format!("configuration version {} by {}", version.number, version.by)),
         _ => None,
     };
     cluster.ledger().entries().filter_map(name).collect()

@@ -11,7 +11,7 @@ use hearth_wire::{Message, RefusalKind, Segment};
 use proptest::prelude::*;
 use std::time::Duration;
 
-const KINDS: usize = 38;
+const KINDS: usize = 42;
 
 /// The place of each kind in [`kinds`]; a new one has to be added to both.
 fn place(input: &Input) -> usize {
@@ -56,6 +56,9 @@ fn place(input: &Input) -> usize {
         Input::FenceTimeouts(_) => 37,
         Input::WallClock { .. } => 38,
         Input::ForeignAddresses(_) => 39,
+        Input::Installed { .. } => 40,
+        Input::NotInstalled { .. } => 41,
+        Input::ToPeer { .. } => 42,
     }
 }
 
@@ -176,6 +179,16 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
     ]
 }
 
+/// The inputs of `hearth apply`, which follow those of [`kinds`].
+fn apply_kinds(reason: String, number: u64, payload: Vec<u8>) -> [Input; 3] {
+    let config = hearth_config::Config { keys: Default::default(), ..crate::pair::config("a", "200ms") };
+    [
+        Input::Installed { config: Box::new(config), precedence: hearth_controller::Precedence::Over(number) },
+        Input::NotInstalled { number, reason },
+        Input::ToPeer { node: "b".into(), payload },
+    ]
+}
+
 fn foreign_addresses(any: bool) -> Input {
     let found = hearth_controller::ForeignAddress { ip: [10, 0, 0, 9].into(), prefix: 24, interface: "eth0".into() };
     Input::ForeignAddresses(any.then(|| ("address".into(), found)).into_iter().collect())
@@ -199,7 +212,8 @@ proptest! {
             begin: Begin::checkpoint(vec![1, 2, 3]),
         };
         let mut all: Vec<Input> = values.into_iter().flat_map(|(text, number, bytes, flag)| {
-            let mut kinds = kinds(text, number, bytes, flag);
+            let mut kinds = kinds(text.clone(), number, bytes.clone(), flag);
+            kinds.extend(apply_kinds(text, number, bytes));
             if let Some(Input::Reconfigured(config)) = kinds.get_mut(18) {
                 // Keys do not come back.
                 config.keys = Default::default();

@@ -146,7 +146,9 @@ fn who_only_looks_orders_nothing() {
         tokio::spawn(client.serve(there, Asker { name: "page".into(), orders: false, sees_secrets: false }, seat));
         let (reader, writer) = here.into_split();
         let mut viewer = Connection { lines: BufReader::new(reader).lines(), writer };
-        for order in [Request::Stop, Request::Reload, Request::Clear { resource: None }, Request::AlertTest] {
+        for order in
+            [Request::Stop, Request::Reload { force: false }, Request::Clear { resource: None }, Request::AlertTest]
+        {
             viewer.ask(&order).await;
             assert!(viewer.refusal().await.contains("order nothing"), "{order:?}");
         }

@@ -16,7 +16,7 @@ const LAST_WORDS: Duration = Duration::from_millis(500);
 
 impl Loop {
     pub(super) fn handle(&mut self, now: Timestamp, input: Input) {
-        if matches!(input, Input::Shutdown { .. } | Input::Request { request: Request::Stop, .. }) {
+        if matches!(input, Input::Shutdown { .. } | Input::Request { request: Request::Stop | Request::StopAll, .. }) {
             crate::storage::leaves();
         }
         let mut out = std::mem::take(&mut self.out);

@@ -57,6 +57,11 @@ fn missing(needed: &[(ResourceId, String)], system: &System) -> BTreeSet<Resourc
     needed.iter().filter(|(_, agent)| system.lacks(agent)).map(|(id, _)| id.clone()).collect()
 }
 
+/// Returns the resources that this node may have to run, and whose agent is not installed.
+pub(crate) fn missing_agents(config: &Config, system: &System) -> BTreeSet<ResourceId> {
+    missing(&needed(config), system)
+}
+
 /// Tells what has changed; true: nothing is missing.
 fn tell(told: &Mutex<BTreeSet<ResourceId>>, missing: BTreeSet<ResourceId>, post: &Post) -> bool {
     let mut told = told.lock().unwrap_or_else(PoisonError::into_inner);

@@ -113,7 +113,7 @@ pub fn nobody_to_tell() {
     assert!(matches!(&reply, Some(Reply::Refused { reason, .. }) if reason.contains("no `alert` line")), "{reply:?}");
     let path = script(&machine, "scribe", SCRIBE);
     machine.write("ha.cf", &format!("{HA_CF}alert {}\n", path.display()));
-    let reply = machine.ask(&Request::Reload);
+    let reply = machine.ask(&Request::Reload { force: false });
     assert!(matches!(&reply, Some(Reply::Done { text, .. }) if text.contains("ha.cf: alerts")), "{reply:?}");
     fs::remove_file(&path).unwrap();
     let reply = machine.ask(&Request::AlertTest);

@@ -67,7 +67,7 @@ fn write_files(machine: &Machine, version: usize) {
 }
 
 fn reload(machine: &Machine) {
-    let reply = machine.ask(&Request::Reload);
+    let reply = machine.ask(&Request::Reload { force: false });
     assert!(matches!(reply, Some(Reply::Done { .. })), "{reply:?}");
 }
 

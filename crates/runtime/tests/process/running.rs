@@ -34,7 +34,7 @@ pub fn reload() {
     let mut machine = Machine::new(HA_CF, "");
     machine.start("daemon");
     machine.up();
-    let refused = |machine: &Machine, word: &str| match machine.ask(&Request::Reload) {
+    let refused = |machine: &Machine, word: &str| match machine.ask(&Request::Reload { force: false }) {
         Some(Reply::Refused { reason, .. }) => assert!(reason.contains(word), "{reason}"),
         other => panic!("not refused: {other:?}"),
     };
@@ -54,7 +54,7 @@ pub fn reload() {
     assert!(span.as_millis() < 200 * 50 / 2, "the old pace still: {span:?}");
     // So does a key: the next packets are signed with it, and the old one is still good for those of the other node.
     machine.write("authkeys", "auth 2\n1 sha256 a-key-that-only-this-test-knows\n2 sha256 another-key-of-this-test\n");
-    match machine.ask(&Request::Reload) {
+    match machine.ask(&Request::Reload { force: false }) {
         Some(Reply::Done { text, .. }) => assert!(text.contains("authkeys"), "{text}"),
         other => panic!("{other:?}"),
     }
@@ -69,7 +69,7 @@ pub fn refused_option() {
     machine.up();
     let reload = |crm: &str| {
         machine.write("resources.crm", crm);
-        machine.ask(&Request::Reload)
+        machine.ask(&Request::Reload { force: false })
     };
     assert!(matches!(reload(CRM), Some(Reply::Done { .. })));
     let changed = reload(&format!("{CRM}location home web 5: alpha\n"));
@@ -109,7 +109,7 @@ pub fn reload_of_what_surrounds() {
     // A log file that cannot be written refuses the reload whole: the colour stays.
     let bad = format!("logfile {}/nowhere/log\n", machine.path("").display());
     machine.write("ha.cf", &format!("{}{bad}", quiet.replace("red", "green")));
-    match machine.ask(&Request::Reload) {
+    match machine.ask(&Request::Reload { force: false }) {
         Some(Reply::Refused { reason, help, .. }) => {
             assert!(reason.contains("nowhere/log cannot be written"), "{reason}");
             assert!(help.is_some_and(|help| help.contains("nothing was changed")));
@@ -121,7 +121,7 @@ pub fn reload_of_what_surrounds() {
     assert!(!seen(&machine).contains("green"), "a refused reload told the script");
 
     machine.write("ha.cf", &format!("{}{logging}", quiet.replace("red", "blue")));
-    match machine.ask(&Request::Reload) {
+    match machine.ask(&Request::Reload { force: false }) {
         Some(Reply::Done { text, .. }) => {
             assert!(text.contains("ha.cf: log") && text.contains("ha.cf: env"), "{text}");
             assert!(!text.contains("realtime") && !text.contains("times"), "{text}");
@@ -145,7 +145,7 @@ pub fn reload_of_what_surrounds() {
     // Unless somebody wants less, heartbeats go before what else is urgent: of equal priority that has the processor for 100 ms.
     for (line, wanted) in [("realtime yes", (2, 2)), ("realtime yes\nrtprio 5", (2, 5)), ("realtime no", (0, 0))] {
         machine.write("ha.cf", &quiet.replace("realtime no", line));
-        match machine.ask(&Request::Reload) {
+        match machine.ask(&Request::Reload { force: false }) {
             Some(Reply::Done { text, .. }) => assert!(text.contains("realtime"), "{text}"),
             // A machine that does not allow it says so, and the daemon stays as it is.
             Some(Reply::Refused { reason, .. }) if wanted.0 == 2 => {
@@ -161,7 +161,7 @@ pub fn reload_of_what_surrounds() {
 
 /// What a reload is answered that was taken over.
 fn taken_over(machine: &Machine) -> String {
-    match machine.ask(&Request::Reload) {
+    match machine.ask(&Request::Reload { force: false }) {
         Some(Reply::Done { text, .. }) => text,
         other => panic!("not taken over: {other:?}"),
     }
@@ -169,7 +169,7 @@ fn taken_over(machine: &Machine) -> String {
 
 /// Why a reload was refused.
 fn refused(machine: &Machine) -> String {
-    match machine.ask(&Request::Reload) {
+    match machine.ask(&Request::Reload { force: false }) {
         Some(Reply::Refused { reason, .. }) => reason,
         other => panic!("not refused: {other:?}"),
     }

@@ -3,7 +3,7 @@
 mod address_checks;
 mod awaited;
 mod homes;
-mod scripts;
+pub(crate) mod scripts;
 #[cfg(test)]
 mod table;
 

@@ -16,19 +16,24 @@ pub(crate) struct Scripts {
     pub says_anywhere: bool,
 }
 
+/// Returns the digest of the resources regardless of where their scripts are installed. `digest` is the ordinary one.
+pub(crate) fn digest_anywhere(config: &Config, digest: u64) -> u64 {
+    if config.resources.resources().all(|(_, it)| it.class != AgentClass::Lsb) {
+        return digest;
+    }
+    let mut config = config.clone();
+    let all = config.resources.groups.iter_mut().flat_map(|group| &mut group.resources);
+    all.filter(|it| it.class == AgentClass::Lsb).for_each(|it| it.class = AgentClass::Heartbeat);
+    hearth_config::digest(&config).1
+}
+
 impl Scripts {
     /// Other files; `digest` is that of their resources.
     pub(super) fn reconfigure(&mut self, config: &Config, digest: u64) {
         let scripts = config.resources.resources().filter(|(_, it)| matches!(it.kind, ResourceKind::Script));
         self.named = scripts.map(|(_, it)| it.id.clone()).collect();
         self.lacking.retain(|id| self.named.contains(id));
-        self.anywhere = digest;
-        if config.resources.resources().any(|(_, it)| it.class == AgentClass::Lsb) {
-            let mut config = config.clone();
-            let all = config.resources.groups.iter_mut().flat_map(|group| &mut group.resources);
-            all.filter(|it| it.class == AgentClass::Lsb).for_each(|it| it.class = AgentClass::Heartbeat);
-            self.anywhere = hearth_config::digest(&config).1;
-        }
+        self.anywhere = digest_anywhere(config, digest);
     }
 
     /// Takes it that a script is there or not; false: it is none of these.

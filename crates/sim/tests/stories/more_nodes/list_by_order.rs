@@ -73,11 +73,110 @@ fn a_machine_is_taken_out_while_it_runs_something() {
     }
 }
 
-/// R-LEDGER-4, R-TAKE-1. Harm: an order leaves a pair of three, nobody, or two lists behind.
+/// Three nodes with an address and a service on `owner`.
+fn trio(owner: usize, lay_out: impl FnOnce(&mut hearth_sim::Layout)) -> Cluster {
+    let mut cluster = Cluster::laid_out(3, vec![group(&[NAMES[owner]], vec![address(IP), script("web")])], lay_out);
+    cluster.start_all();
+    cluster.run_to(ms(4000), "the owner serves", |cluster| cluster.runs(owner, "web"));
+    cluster.run(ms(1500));
+    cluster.watch();
+    cluster
+}
+
+/// R-LEDGER-4. Harm: going from three nodes to two needs downtime, or the two that stay never fail over.
+#[test]
+fn three_become_a_pair_without_a_gap_and_then_fail_over() {
+    for (owner, gone, is_dead) in [(A, C, false), (B, C, false), (B, A, false), (A, C, true), (C, A, true)] {
+        let mut cluster = trio(owner, |_| {});
+        let (other, touched) = (3 - owner - gone, cluster.touched(owner));
+        if is_dead {
+            cluster.power_off(gone);
+            cluster.run(ms(2000));
+        }
+        done(&mut cluster, other, remove(NAMES[gone]));
+        cluster.run(ms(2000));
+        assert_eq!(
+            (cluster.voters(owner).len(), cluster.status(other).health.as_str()),
+            (2, "ok"),
+            "{}",
+            cluster.story()
+        );
+        assert_eq!((cluster.longest_gap(), cluster.touched(owner)), (ms(0), touched), "{}", cluster.story());
+        cluster.power_off(owner);
+        cluster.run_to(ms(2000), "the other one takes over", |cluster| cluster.runs(other, "web"));
+        cluster.sound();
+    }
+}
+
+/// R-LEDGER-4. Harm: in the middle of that change one node goes by the rules of a pair, and another by a majority.
+#[test]
+fn no_fault_while_three_become_a_pair_makes_two_owners() {
+    let faults: [fn(&mut Cluster); 5] = [
+        |cluster| cluster.split(&[A]),
+        |cluster| cluster.split(&[B]),
+        |cluster| cluster.power_off(A),
+        |cluster| restart(cluster, B),
+        |cluster| cluster.freeze(B),
+    ];
+    let moments =
+        || (0..900).step_by(75).map(ms).chain((0..12).map(|step| ms(380) + hearth_sim::layout::us(step * 1500)));
+    for (owner, fault, moment) in [A, B]
+        .into_iter()
+        .flat_map(|it| faults.map(|fault| (it, fault)))
+        .flat_map(|(owner, fault)| moments().map(move |it| (owner, fault, it)))
+    {
+        let mut cluster = trio(owner, |layout| (layout.stonith, layout.unfenced) = (true, false));
+        cluster.request(A, remove("c"));
+        cluster.run(moment);
+        fault(&mut cluster);
+        cluster.run(ms(500));
+        // The removed node comes back with its old files.
+        cluster.start(C);
+        cluster.run(ms(3500));
+        cluster.heal();
+        cluster.thaw(B);
+        cluster.run(ms(1500));
+        cluster.sound();
+    }
+}
+
+/// R-LEAVE-3. Harm: `hearth stop --all` starts the services on each node that stops later.
+#[test]
+fn stopping_all_nodes_moves_nothing() {
+    for (count, by) in [(2, A), (2, B), (3, A), (3, B), (3, C), (5, C)] {
+        let groups = [("a", "web"), ("b", "db")].map(|(node, name)| group(&[node], vec![script(name)]));
+        let mut cluster = Cluster::new(count, [vec![group(&["b"], vec![address(IP)])], groups.to_vec()].concat());
+        cluster.start_all();
+        cluster.run_to(ms(4000), "all runs", |cluster| cluster.runs(A, "web") && cluster.runs(B, "db"));
+        cluster.run(ms(1500));
+        cluster.agent(B, "db", Some(hearth_sim::agent::Flaw::Slow));
+        let starts = |cluster: &Cluster| cluster.site.machines.iter().map(|it| it.starts.clone()).collect::<Vec<_>>();
+        let before = starts(&cluster);
+        let token = cluster.request(by, Request::StopAll);
+        cluster.run_to(ms(8000), "it is answered", |cluster| cluster.answered(token).is_some());
+        assert!(
+            matches!(cluster.answered(token), Some(Reply::Done { notes, .. }) if notes.is_empty()),
+            "{}",
+            cluster.story()
+        );
+        assert!((0..count).all(|node| cluster.running(node).is_empty()), "{}", cluster.story());
+        cluster.run(ms(1000));
+        assert!((0..count).all(|node| cluster.halted(node)), "{}", cluster.story());
+        assert_eq!(starts(&cluster), before, "{}", cluster.story());
+        let alarms = (0..count)
+            .flat_map(|node| cluster.events(node))
+            .filter(|(_, it)| it.severity == hearth_controller::Severity::Error);
+        assert_eq!(alarms.count(), 0, "{}", cluster.story());
+        cluster.start_all();
+        cluster.run_to(ms(4000), "all runs again", |cluster| cluster.runs(A, "web") && cluster.owner().is_some());
+        cluster.sound();
+    }
+}
+
+/// R-LEDGER-4, R-TAKE-1. Harm: an order leaves nobody, or two lists behind.
 #[test]
 fn an_order_that_would_harm_is_carried_out() {
     let mut cluster = begun(3, 3);
-    refused(&mut cluster, A, remove("c"), "from three to two is a change from votes to permits");
     refused(&mut cluster, A, remove("a"), "a is this node itself");
     refused(&mut cluster, A, remove("x"), "there is no node x; there are: a, b, c");
     let mut cluster = begun(2, 2);

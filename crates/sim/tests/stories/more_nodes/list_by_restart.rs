@@ -193,7 +193,6 @@ fn maintenance_turns_three_into_an_unfenced_pair() {
     }
 }
 
-/// The way that docs/operations.md tells to come from three to two.
 #[test]
 fn three_that_were_stopped_and_forgot_come_back_as_a_pair() {
     let mut cluster = begun(3, 3);

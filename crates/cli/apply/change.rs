@@ -1,0 +1,257 @@
+//! Reviews a change of the files: checks it on every node, shows the diff and the plan, and asks.
+
+use super::ChangeOptions;
+use super::cluster::Cluster;
+use super::diff::{changed_files, unified};
+use super::install::{Installed, install};
+use crate::configure::{Plan, confirmed, section};
+use crate::page::{clean_lines, write_out};
+use crate::trouble::{Exit, Trouble};
+use hearth_config::{Bridge, Config, Hidden, Sources};
+use hearth_control::{CONFIG_BYTES_MAX, ConfigFiles, FileCheck};
+use hearth_runtime::{files, with_files};
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+/// The longest comment in the history, in characters.
+const COMMENT_MAX: usize = 200;
+
+/// The files that all nodes are to run.
+pub(super) struct Goal {
+    pub(super) files: ConfigFiles,
+    pub(super) comment: Option<String>,
+    /// A rollback undoes newer changes on purpose.
+    pub(super) is_rollback: bool,
+}
+
+/// A change that every online node would accept.
+pub(super) struct Change {
+    pub(super) files: ConfigFiles,
+    pub(super) config: Config,
+    pub(super) comment: String,
+    /// The files that the cluster is running, and the node that they are from.
+    pub(super) before: (String, ConfigFiles),
+    pub(super) bridge: Option<Bridge>,
+    pub(super) needs_restart: bool,
+    pub(super) plan: Plan,
+    diff: String,
+    failover: Vec<String>,
+    notes: Vec<String>,
+    warnings: Vec<String>,
+}
+
+pub(super) fn read(directory: &Path) -> Result<Sources, Trouble> {
+    files::read(directory)
+        .map_err(|error| Trouble::new(Exit::Configuration, format!("cannot read {error}")).help("run it as root"))
+}
+
+/// Reviews the change, and carries it out unless it is a dry run or not confirmed.
+pub(super) fn run(cluster: &Cluster<'_>, goal: Goal, options: &ChangeOptions) -> Result<Exit, Trouble> {
+    if options.json && !options.yes && !options.dry_run {
+        return Err(Trouble::new(Exit::Usage, "--json cannot ask for confirmation").help("add --yes or --dry-run"));
+    }
+    let Some(change) = review(cluster, goal, options).map_err(|trouble| trouble.help("nothing was changed"))? else {
+        let text = format!("Nothing to apply: these files are running on {}.\n", cluster.history.online.join(", "));
+        write_out(&if options.json { json(cluster, None, None, options) } else { text })?;
+        return Ok(Exit::False);
+    };
+    // The name of a resource of haresources includes its arguments, and those may be passwords.
+    let mut hidden = Hidden::default();
+    hidden.learn(change.config.resources.resources().map(|(_, spec)| spec.id.as_str()));
+    let before = parse(cluster, &options.directory, &change.before.1)?;
+    hidden.learn(before.iter().flat_map(|it| it.resources.resources()).map(|(_, spec)| spec.id.as_str()));
+    let print = |text: &str| write_out(&hidden.shown(text));
+    if !options.json {
+        print(&change.text())?;
+    }
+    let mut installed = None;
+    if !options.dry_run {
+        if !options.yes && !confirmed(true)? {
+            return Err(Trouble::new(Exit::False, "not confirmed: nothing was changed").help("in a script: --yes"));
+        }
+        installed = Some(install(cluster, &change, Duration::from_secs(options.timeout))?);
+    }
+    match &installed {
+        _ if options.json => print(&json(cluster, Some(&change), installed.as_ref(), options))?,
+        Some(installed) => print(&installed.text(cluster))?,
+        None => print("Dry run: nothing was changed.\n")?,
+    };
+    match installed.and_then(|installed| installed.problem) {
+        Some(problem) => {
+            Err(Trouble::new(Exit::Error, problem)
+                .help("`hearth why` explains it; `hearth rollback` undoes the change"))
+        }
+        None => Ok(Exit::Done),
+    }
+}
+
+fn parse(cluster: &Cluster<'_>, directory: &Path, files: &ConfigFiles) -> Result<Option<Config>, Trouble> {
+    let sources = Sources { nodeinfo: Some(cluster.history.local.clone()), ..with_files(&read(directory)?, files) };
+    Ok(hearth_config::parse(&sources, &files::System::new(directory)).config)
+}
+
+/// Returns the reviewed change, or `None` if the cluster is running these files already.
+fn review(cluster: &Cluster<'_>, goal: Goal, options: &ChangeOptions) -> Result<Option<Change>, Trouble> {
+    let refusal = |text: String| Trouble::new(Exit::Configuration, text);
+    let Goal { files, comment, is_rollback } = goal;
+    let size: usize = files.texts().iter().filter_map(|(_, text)| text.map(str::len)).sum();
+    if size > CONFIG_BYTES_MAX {
+        let trouble =
+            refusal(format!("the files have {} KiB, and the limit is {}", size >> 10, CONFIG_BYTES_MAX >> 10));
+        return Err(trouble.help("copy them to every node, and run `hearth reload` on each"));
+    }
+    let checks = cluster.check(&files)?;
+    if checks.iter().any(|(node, check)| *node == cluster.history.local && check.has_key_edits) {
+        let trouble = refusal("authkeys was edited, and this command does not distribute keys".to_owned());
+        return Err(trouble.help("undo the edit and use `hearth key rotate`, or load it with `hearth reload`"));
+    }
+    let running: Vec<(&str, ConfigFiles)> =
+        cluster.nodes().map(|node| Ok((node, cluster.running(node)?))).collect::<Result<_, Trouble>>()?;
+    let overwrites_edits = checks.iter().any(|(_, check)| check.overwrites_edits);
+    if running.iter().all(|(_, it)| *it == files) && cluster.history.is_current && !(overwrites_edits && options.force)
+    {
+        return Ok(None);
+    }
+    if !options.force {
+        refuse_risks(&checks, is_rollback)?;
+    }
+    let config = parse(cluster, &options.directory, &files)?;
+    let config = config.ok_or_else(|| refusal("the files have errors; `hearth check` shows them".to_owned()))?;
+    let (node, before) = &running[checks.iter().position(|(_, check)| check.is_current).unwrap_or(0)];
+    let old = parse(cluster, &options.directory, before)?;
+    let bridge = old.as_ref().and_then(|old| {
+        hearth_config::bridge((before.ha_cf.as_deref()?, &old.cluster), (files.ha_cf.as_deref()?, &config.cluster))
+    });
+    let restarts: BTreeSet<&String> = checks.iter().flat_map(|(_, check)| &check.needs_restart).collect();
+    let changes_nodes = old.as_ref().filter(|old| old.cluster.nodes != config.cluster.nodes);
+    match &bridge {
+        Some(bridge) => check_bridge(cluster, bridge, before, changes_nodes.is_some() || !restarts.is_empty())?,
+        None => refuse_objections(&checks)?,
+    }
+    let mut notes: Vec<String> =
+        restarts.iter().map(|reason| format!("Takes effect only after a restart: {reason}")).collect();
+    notes.extend(
+        cluster.history.offline.iter().map(|node| format!("{node} is offline, and gets the files when it returns")),
+    );
+    let names: BTreeSet<&str> = running.iter().flat_map(|(_, old)| changed_files(old, &files)).collect();
+    let names = if names.is_empty() { "no file changed".to_owned() } else { Vec::from_iter(names).join(", ") };
+    let warnings: BTreeSet<&String> = checks.iter().flat_map(|(_, check)| &check.warnings).collect();
+    Ok(Some(Change {
+        comment: crate::page::clean(&comment.unwrap_or(names)).chars().take(COMMENT_MAX).collect(),
+        before: ((*node).to_owned(), before.clone()),
+        bridge,
+        needs_restart: !restarts.is_empty(),
+        plan: Plan::of(cluster.socket, &options.directory, &config)?,
+        diff: diffs(&running, &files),
+        failover: changes_nodes.map(|old| crate::node_list::forecast(old, &config).lines).unwrap_or_default(),
+        notes,
+        warnings: warnings.into_iter().cloned().collect(),
+        files,
+        config,
+    }))
+}
+
+/// Refuses what is most likely a mistake. The first of `checks` is the local node's.
+fn refuse_risks(checks: &[(&str, FileCheck)], is_rollback: bool) -> Result<(), Trouble> {
+    let refusal = |text: String, help: String| {
+        Err(Trouble::new(Exit::Configuration, text).help(format!("{help}, or add --force")))
+    };
+    if let Some((local, check)) = checks.first().filter(|(_, check)| !is_rollback && !check.undone.is_empty()) {
+        let current = checks.iter().find(|(_, check)| check.is_current).map_or("a current node", |(node, _)| node);
+        let text = format!("the files on {local} are outdated, and would undo {}", check.undone.join(", "));
+        return refusal(text, format!("make the change on {current} and run `hearth apply` there"));
+    }
+    let mut missing = checks.iter().filter_map(|(_, check)| check.missing.as_ref());
+    let first = missing.next().into_iter().flatten();
+    if let Some(resource) = first.into_iter().find(|id| missing.clone().all(|others| others.contains(id))) {
+        let text =
+            format!("no online node has the agent of {resource}, and a running resource would be stopped for it");
+        return refusal(text, "correct the name or install the agent".to_owned());
+    }
+    match checks.iter().find(|(_, check)| check.overwrites_edits) {
+        Some((node, _)) => refusal(
+            format!("the files on {node} have edits that were never applied, and would be overwritten"),
+            format!("see them with `hearth apply --dry-run` on {node}; apply or undo them"),
+        ),
+        None => Ok(()),
+    }
+}
+
+/// Returns the first objection of any node.
+pub(super) fn refuse_objections(checks: &[(&str, FileCheck)]) -> Result<(), Trouble> {
+    let Some((node, check)) = checks.iter().find(|(_, check)| !check.objections.is_empty()) else { return Ok(()) };
+    Err(Trouble::new(Exit::Configuration, format!("{node} refuses the files: {}", check.objections.join("\n"))))
+}
+
+/// Checks the intermediate step. `has_other_steps`: the change also needs a restart, or changes the node list.
+fn check_bridge(
+    cluster: &Cluster<'_>,
+    bridge: &Bridge,
+    before: &ConfigFiles,
+    has_other_steps: bool,
+) -> Result<(), Trouble> {
+    if has_other_steps {
+        let text =
+            "heartbeat paths and times cannot change together with the nodes, or with a setting that needs a restart";
+        return Err(Trouble::new(Exit::Configuration, text).help("apply these changes one after the other"));
+    }
+    if let Some(node) = cluster.history.offline.first().filter(|_| bridge.needs_all_nodes) {
+        let text = format!("{node} is offline, and with its old heartbeat paths or times it could not rejoin");
+        return Err(Trouble::new(Exit::Configuration, text).help(format!("start {node} first, or remove it")));
+    }
+    let step = ConfigFiles { ha_cf: Some(bridge.ha_cf.clone()), ..before.clone() };
+    let checked = cluster.check(&step).and_then(|checks| refuse_objections(&checks));
+    checked.map_err(|trouble| trouble.help(format!("this concerns the intermediate step: {}", bridge.description)))
+}
+
+/// Returns one diff for each set of nodes that are running the same files.
+fn diffs(running: &[(&str, ConfigFiles)], new: &ConfigFiles) -> String {
+    let mut text = String::new();
+    for (index, (_, old)) in running.iter().enumerate() {
+        if running[..index].iter().all(|(_, other)| other != old) {
+            let nodes: Vec<&str> = running.iter().filter(|(_, other)| other == old).map(|(node, _)| *node).collect();
+            text.push_str(&unified(old, new, (&format!("running on {}", nodes.join(", ")), "new")));
+        }
+    }
+    text
+}
+
+impl Change {
+    fn steps(&self) -> Vec<String> {
+        let steps = |bridge: &Bridge| [format!("1. {}", bridge.description), "2. the new files".to_owned()];
+        self.bridge.iter().flat_map(steps).collect()
+    }
+
+    fn text(&self) -> String {
+        let warnings: String =
+            self.warnings.iter().map(|warning| format!("{}\n\n", clean_lines(warning.trim_end()))).collect();
+        let diff = clean_lines(self.diff.trim_end());
+        let sections = section("steps", &self.steps()) + &self.plan.text() + &section("failover", &self.failover);
+        format!("{warnings}{diff}\n\n{sections}{}", section("note", &self.notes))
+    }
+}
+
+fn json(
+    cluster: &Cluster<'_>,
+    change: Option<&Change>,
+    installed: Option<&Installed>,
+    options: &ChangeOptions,
+) -> String {
+    let list = |part: fn(&Change) -> Vec<String>| change.map(part).unwrap_or_default();
+    let value = serde_json::json!({
+        "changed": change.is_some(),
+        "dry_run": options.dry_run,
+        "version": installed.map(|it| it.number),
+        "nodes": cluster.history.online,
+        "offline": cluster.history.offline,
+        "diff": change.map_or("", |it| &it.diff),
+        "steps": list(Change::steps),
+        "plan": list(|it| it.plan.steps.clone()),
+        "pauses": list(|it| it.plan.pauses.clone()),
+        "notes": list(|it| [&it.warnings[..], &it.failover, &it.plan.assumptions, &it.notes].concat()),
+        "restart_needed": change.is_some_and(|it| it.needs_restart),
+        "problem": installed.and_then(|it| it.problem.as_ref()),
+    });
+    format!("{value:#}\n")
+}

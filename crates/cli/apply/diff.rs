@@ -1,0 +1,94 @@
+//! The difference between two sets of files, as a unified diff in which passwords are masked.
+
+use hearth_config::{FileKind, masked};
+use hearth_control::ConfigFiles;
+use similar::{ChangeTag, TextDiff};
+use std::fmt::Write as _;
+use std::time::Duration;
+
+/// Unchanged lines around each change.
+const CONTEXT: usize = 1;
+/// After this time the diff is completed with larger hunks than necessary.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// In the order of [`ConfigFiles::texts`].
+const KINDS: [FileKind; 3] = [FileKind::HaCf, FileKind::Haresources, FileKind::Crm];
+
+/// Returns the names of the files that differ.
+pub(super) fn changed_files(old: &ConfigFiles, new: &ConfigFiles) -> Vec<&'static str> {
+    old.texts().into_iter().zip(new.texts()).filter(|(old, new)| old != new).map(|((name, _), _)| name).collect()
+}
+
+/// Returns the diff of all files. `labels` describe the old and the new side.
+pub(super) fn unified(old: &ConfigFiles, new: &ConfigFiles, labels: (&str, &str)) -> String {
+    let mut text = String::new();
+    for (kind, ((name, old), (_, new))) in KINDS.into_iter().zip(old.texts().into_iter().zip(new.texts())) {
+        if old != new {
+            let absent = |side: Option<&str>| if side.is_none() { ": no such file" } else { "" };
+            let _ =
+                writeln!(text, "--- {name} ({}{})\n+++ {name} ({}{})", labels.0, absent(old), labels.1, absent(new));
+            text.push_str(&hunks(kind, old.unwrap_or_default(), new.unwrap_or_default()));
+        }
+    }
+    text
+}
+
+/// Compares the real lines, so that a changed password shows, and prints the masked ones.
+fn hunks(kind: FileKind, old: &str, new: &str) -> String {
+    let shown = [old, new].map(|text| masked(kind, text));
+    let [old_shown, new_shown] = [(old, &shown[0]), (new, &shown[1])].map(|(text, shown)| lines_like(text, shown));
+    let [old_lines, new_lines] = [old, new].map(|text| text.split_inclusive('\n').collect::<Vec<_>>());
+    let diff = TextDiff::configure().timeout(TIMEOUT).diff_slices(&old_lines, &new_lines);
+    let mut text = String::new();
+    for hunk in diff.unified_diff().context_radius(CONTEXT).iter_hunks() {
+        let _ = writeln!(text, "{}", hunk.header());
+        for change in hunk.iter_changes() {
+            let (sign, line) = match change.tag() {
+                ChangeTag::Delete => ('-', change.old_index().map(|index| old_shown[index])),
+                ChangeTag::Insert => ('+', change.new_index().map(|index| new_shown[index])),
+                ChangeTag::Equal => (' ', change.new_index().map(|index| new_shown[index])),
+            };
+            let _ = writeln!(text, "{sign}{}", line.unwrap_or_default().trim_end_matches('\n').replace('\t', " "));
+        }
+    }
+    text
+}
+
+/// Splits `shown` where `text` has its line ends. Both have the same length, but a masked value may span lines.
+fn lines_like<'a>(text: &str, mut shown: &'a str) -> Vec<&'a str> {
+    let next = |line: &str| {
+        let (head, tail) = shown.split_at_checked(line.len()).unwrap_or(("***", ""));
+        shown = tail;
+        head
+    };
+    text.split_inclusive('\n').map(next).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Harm: a password is printed, or its change goes unnoticed.
+    #[test]
+    fn a_changed_password_shows_as_a_masked_line() {
+        let files = |password: &str| ConfigFiles {
+            ha_cf: Some(format!("node a b\nstonith_host * fence_ipmilan ip=10.0.0.9 password={password}\n")),
+            ..ConfigFiles::default()
+        };
+        let text = unified(&files("hunter2"), &files("hunter3"), ("running", "new"));
+        assert!(!text.contains("hunter"), "{text}");
+        assert_eq!(text.lines().filter(|line| line.contains("password=***")).count(), 2, "{text}");
+    }
+
+    #[test]
+    fn a_file_that_comes_or_goes_is_named() {
+        let old = ConfigFiles { haresources: Some("a 10.0.0.1".into()), ..ConfigFiles::default() };
+        let new = ConfigFiles { crm: Some("primitive p Dummy\n".into()), ..ConfigFiles::default() };
+        let text = unified(&old, &new, ("running", "new"));
+        assert!(text.contains("+++ haresources (new: no such file)") && text.contains("\n-a 10.0.0.1\n"), "{text}");
+        assert!(
+            text.contains("--- resources.crm (running: no such file)") && text.ends_with("+primitive p Dummy\n"),
+            "{text}"
+        );
+        assert_eq!(changed_files(&old, &new), ["haresources", "resources.crm"]);
+    }
+}

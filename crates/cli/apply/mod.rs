@@ -1,0 +1,89 @@
+//! `hearth apply`, `rollback`, `history` and `key rotate`: changes of the files on all nodes.
+//!
+//! The command checks and sequences a change. Each daemon installs the latest committed version by itself (R-JOIN-6), so the
+//! command may be interrupted at any point, and running it again completes the change.
+
+mod change;
+mod cluster;
+mod diff;
+mod history;
+mod install;
+mod keys;
+
+pub(crate) use history::{history, rollback};
+pub(crate) use keys::key;
+
+use crate::trouble::{Exit, Trouble};
+use clap::{Args, Subcommand};
+use hearth_runtime::config_files;
+use std::path::{Path, PathBuf};
+
+/// The default directory of the configuration files.
+pub(crate) const DIRECTORY: &str = "/etc/ha.d";
+
+const EXIT_CODES: &str = "Exit codes: 0 something was changed (or would be, with --dry-run), 1 nothing was changed, \
+2 the change failed, 5 no quorum, 6 the files were refused.";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub(crate) struct ApplyOptions {
+    /// Describe the change in `hearth history`
+    #[arg(long, short, value_name = "TEXT")]
+    message: Option<String>,
+    #[command(flatten)]
+    how: ChangeOptions,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES)]
+pub(crate) struct RollbackOptions {
+    /// A number from `hearth history` [default: the latest version that differs from the running files]
+    version: Option<u64>,
+    #[command(flatten)]
+    how: ChangeOptions,
+}
+
+#[derive(Debug, Args)]
+struct ChangeOptions {
+    /// Check the files and show the plan, but change nothing
+    #[arg(long, short = 'n')]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    yes: bool,
+    /// Accept a missing agent, undoing a newer change, and overwriting edits that were never applied
+    #[arg(long)]
+    force: bool,
+    /// Print the result as JSON; needs --yes or --dry-run
+    #[arg(long, short)]
+    json: bool,
+    /// Directory of ha.cf
+    #[arg(long, short, value_name = "DIR", default_value = DIRECTORY)]
+    directory: PathBuf,
+    /// Wait at most this many seconds for the resources to start and stop
+    #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    timeout: u64,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct HistoryOptions {
+    /// Show how this version differs from the one before it
+    #[arg(conflicts_with = "json")]
+    version: Option<u64>,
+    /// Print the list as JSON
+    #[arg(long, short)]
+    json: bool,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum KeyCommand {
+    /// Replace the key in authkeys by a new random one on all nodes, without an interruption
+    Rotate,
+}
+
+/// Installs this node's files on all nodes.
+pub(crate) fn apply(socket: &Path, options: &ApplyOptions) -> Result<Exit, Trouble> {
+    let files = config_files(&change::read(&options.how.directory)?);
+    let cluster = cluster::Cluster::open(socket, true)?;
+    change::run(&cluster, change::Goal { files, comment: options.message.clone(), is_rollback: false }, &options.how)
+}

@@ -1,0 +1,173 @@
+//! The operations by which `hearth apply` and `hearth key rotate` reach the configuration files of any node.
+//!
+//! They hold passwords and keys. The daemon accepts them only from root, handles them outside the controller so that no recording
+//! contains them, and encrypts them on their way to another node. They are internal, and may change between releases.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::fmt;
+use hearth_types::ConfigVersion;
+use serde::{Deserialize, Serialize};
+
+/// The most that the files of one version may have together, in bytes.
+pub const CONFIG_BYTES_MAX: usize = 256 << 10;
+
+/// The files that a version consists of.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct ConfigFiles {
+    /// The text of ha.cf; `None` if the file does not exist.
+    pub ha_cf: Option<String>,
+    /// The text of haresources.
+    pub haresources: Option<String>,
+    /// The text of resources.crm.
+    pub crm: Option<String>,
+    /// The permission bits by file name, so that a file with a password stays private on every node.
+    pub modes: BTreeMap<String, u32>,
+}
+
+impl ConfigFiles {
+    /// Returns the name and text of each file.
+    pub fn texts(&self) -> [(&'static str, Option<&str>); 3] {
+        let [ha_cf, haresources, crm] = [&self.ha_cf, &self.haresources, &self.crm].map(Option::as_deref);
+        [("ha.cf", ha_cf), ("haresources", haresources), ("resources.crm", crm)]
+    }
+}
+
+/// Compares the texts only.
+impl PartialEq for ConfigFiles {
+    fn eq(&self, other: &ConfigFiles) -> bool {
+        self.texts() == other.texts()
+    }
+}
+
+impl fmt::Debug for ConfigFiles {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ConfigFiles").finish_non_exhaustive()
+    }
+}
+
+/// An operation on the files of one node.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FileOperation {
+    /// Checks whether the node would load these files. Changes nothing. Answered by [`FileResult::Checked`].
+    Check(ConfigFiles),
+    /// Stores files under the id of a version that is about to be committed.
+    Store(u64, ConfigFiles),
+    /// Reads the files of a version. Answered by [`FileResult::Fetched`].
+    Fetch(u64),
+    /// Reads the files that the node is running. Answered by [`FileResult::Running`].
+    Running,
+    /// Asks whether the node has installed a version. Answered by [`FileResult::Progress`].
+    Progress(u64),
+    /// Lists the numbers in authkeys. Answered by [`FileResult::Keys`].
+    ListKeys,
+    /// Carries out one step of the key rotation with this random id.
+    RotateKey(u64, KeyStep),
+}
+
+/// One step of a key rotation. Each must be complete on all nodes before the next begins (R-WIRE-3).
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum KeyStep {
+    /// Accepts a new key as well.
+    Add {
+        /// Its number in authkeys.
+        number: u8,
+        /// True for `aes-siv`, false for `sha256`.
+        encrypts: bool,
+        /// The key.
+        secret: String,
+    },
+    /// Signs with the key of this number.
+    Sign(u8),
+    /// Removes all other keys.
+    RemoveOthers(u8),
+}
+
+impl fmt::Debug for KeyStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KeyStep").finish_non_exhaustive()
+    }
+}
+
+/// The result of a [`FileOperation`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FileResult {
+    /// It is done.
+    Done,
+    /// It failed for this reason.
+    Failed(String),
+    /// The files have no errors.
+    Checked(FileCheck),
+    /// The files of a version.
+    Fetched {
+        /// The files.
+        files: ConfigFiles,
+        /// The files that the node is running, if they have been changed in another way since it installed that version.
+        newer: Option<ConfigFiles>,
+    },
+    /// The files that the node is running.
+    Running(ConfigFiles),
+    /// How far the node has come with a version.
+    Progress(Progress),
+    /// The keys of the node.
+    Keys {
+        /// Their numbers.
+        numbers: Vec<u8>,
+        /// Whether the signing key also encrypts.
+        encrypts: bool,
+    },
+}
+
+/// What would follow on one node from files that have no errors.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct FileCheck {
+    /// Why loading the files now would harm the cluster.
+    pub objections: Vec<String>,
+    /// The changes that take effect only when hearthd is restarted.
+    pub needs_restart: Vec<String>,
+    /// Newer changes in the cluster that this node's files have missed, and that these files would undo.
+    pub undone: Vec<String>,
+    /// New resources whose agent is missing here, and for which a running resource would be stopped. `None` on a witness.
+    pub missing: Option<Vec<String>>,
+    /// Whether the resources in the running files of this node are those that the cluster runs.
+    pub is_current: bool,
+    /// Whether the files on disk have edits that were never loaded, and that these files would replace.
+    pub overwrites_edits: bool,
+    /// Whether authkeys on disk differs from the keys in use.
+    pub has_key_edits: bool,
+    /// The warnings about the files, rendered.
+    pub warnings: Vec<String>,
+}
+
+/// How far a node has come with a version.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Progress {
+    /// It has not tried yet.
+    Pending,
+    /// The last attempt failed for this reason. The node keeps trying.
+    Failed(String),
+    /// The files are installed.
+    Installed,
+}
+
+/// The history of the configuration, and the nodes that a change would reach now.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct History {
+    /// The versions, oldest first.
+    pub versions: Vec<ConfigVersion>,
+    /// The answering node.
+    pub local: String,
+    /// The members that it can reach, including itself.
+    pub online: Vec<String>,
+    /// The other nodes.
+    pub offline: Vec<String>,
+    /// Whether the cluster runs the resources of this node's files.
+    pub is_current: bool,
+    /// Whether, in addition, every removed resource has stopped.
+    pub is_settled: bool,
+}

@@ -1,0 +1,159 @@
+//! Compares new files with the resources that the cluster runs, which need not be those in this node's previous files.
+
+use crate::cluster::Cluster;
+use crate::cluster::connectivity::scripts::digest_anywhere;
+use hearth_cib::Record;
+use hearth_config::Config;
+use hearth_types::{GroupId, GroupSpec, ResourceId, ResourceModel, ResourceSpec};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What loading a configuration would mean for the cluster's resources.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Review {
+    /// How its resources differ from those that the cluster runs, one line each.
+    pub differences: Vec<String>,
+    /// Newer changes that this node's files have missed, and that the configuration would undo.
+    pub undone: Vec<String>,
+    /// New resources whose agent is missing, and for which a running resource would be stopped.
+    pub missing: Vec<ResourceId>,
+    /// Whether the cluster runs the resources of this node's running files.
+    pub is_current: bool,
+    /// Whether its resources are those of this node's running files, and those are outdated. A reload then leaves the cluster's
+    /// resources alone.
+    pub is_stale: bool,
+}
+
+/// When newly loaded files replace the resources that the cluster runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum Precedence {
+    /// Unless they are unchanged and outdated.
+    UnlessOutdated,
+    /// Only while the cluster runs the resources with this digest.
+    Over(u64),
+    /// In any case.
+    Always,
+    /// In no case: only the keys have changed.
+    Never,
+}
+
+impl Precedence {
+    /// Returns true if the running files are to be proposed. `were_edited`: their resources have changed with this reload.
+    pub(crate) fn proposes(self, cluster: &Cluster, were_edited: bool) -> bool {
+        let differs = cluster.record().is_some_and(|record| record.digest != cluster.digest().1);
+        match self {
+            Precedence::UnlessOutdated => were_edited || (differs && !is_outdated(cluster)),
+            Precedence::Over(base) => differs && cluster.record().is_some_and(|record| record.digest == base),
+            Precedence::Always => were_edited || differs,
+            Precedence::Never => false,
+        }
+    }
+}
+
+/// Returns true if the cluster once ran the resources of this node's files, and has replaced them.
+pub(crate) fn is_outdated(cluster: &Cluster) -> bool {
+    cluster.record().is_some_and(|record| record.versions.replaced.contains(&cluster.digest().1))
+}
+
+/// Reviews `config`. `lacking` lists its resources whose agent is not installed on this node.
+pub(crate) fn review(cluster: &Cluster, config: &Config, lacking: &BTreeSet<ResourceId>) -> Review {
+    let running = cluster.config();
+    let record = cluster.record().filter(|record| !record.node_order.is_empty());
+    let Some(record) = record else {
+        return Review { differences: differences(&running.resources, &config.resources), ..Review::default() };
+    };
+    let digest = hearth_config::digest(config).1;
+    let digests = [digest, digest_anywhere(config, digest)];
+    let is_current = record.digest == cluster.digest().1;
+    if digests.contains(&record.digest) {
+        return Review { is_current, ..Review::default() };
+    }
+    let mut differences = differences(&record.model, &config.resources);
+    if differences.is_empty() {
+        differences.push("constraints, options or the order of the groups change".to_owned());
+    }
+    Review {
+        differences,
+        undone: if is_outdated(cluster) { undone(cluster, record, config) } else { Vec::new() },
+        missing: missing(record, config, lacking),
+        is_current,
+        is_stale: is_outdated(cluster) && digests.contains(&cluster.digest().1),
+    }
+}
+
+fn by_id(model: &ResourceModel) -> BTreeMap<&GroupId, &GroupSpec> {
+    model.groups.iter().map(|group| (&group.id, group)).collect()
+}
+
+/// Compares two groups, either of which may not exist. The class of a script depends on where each node finds it.
+fn is_same(one: Option<&&GroupSpec>, other: Option<&&GroupSpec>) -> bool {
+    let Some((one, other)) = one.zip(other) else { return one.is_none() && other.is_none() };
+    let is_same_member = |(a, b): (&ResourceSpec, &ResourceSpec)| *a == ResourceSpec { class: a.class, ..b.clone() };
+    one.preferred == other.preferred
+        && one.resources.len() == other.resources.len()
+        && one.resources.iter().zip(&other.resources).all(is_same_member)
+}
+
+fn describe(id: &GroupId, before: Option<&&GroupSpec>, after: Option<&&GroupSpec>) -> String {
+    match (before, after) {
+        (None, _) => format!("group {id} is new"),
+        (_, None) => format!("group {id} is gone"),
+        _ => format!("group {id} differs"),
+    }
+}
+
+fn differences(before: &ResourceModel, after: &ResourceModel) -> Vec<String> {
+    let (old, new) = (by_id(before), by_id(after));
+    let ids = after.groups.iter().chain(before.groups.iter().filter(|it| !new.contains_key(&it.id))).map(|it| &it.id);
+    let changed = ids.filter(|id| !is_same(old.get(id), new.get(id)));
+    let mut lines: Vec<String> = changed.map(|id| describe(id, old.get(id), new.get(id))).collect();
+    if before.witnesses != after.witnesses {
+        lines.push("ha.cf: witness".to_owned());
+    }
+    if before.auto_failback != after.auto_failback {
+        let is_on = after.auto_failback == hearth_types::AutoFailback::On;
+        let effect = if is_on { "on: groups move to their preferred node" } else { "off: groups stay where they are" };
+        lines.push(format!("ha.cf: auto_failback is {effect}"));
+    }
+    lines
+}
+
+/// Returns what has changed in the cluster since this node's files were current, and is still in its old state in `config`.
+fn undone(cluster: &Cluster, record: &Record, config: &Config) -> Vec<String> {
+    let (base, agreed, new) = (&cluster.config().resources, &*record.model, &config.resources);
+    let [base_groups, agreed_groups, new_groups] = [base, agreed, new].map(by_id);
+    let ids: BTreeSet<&GroupId> = base_groups.keys().chain(agreed_groups.keys()).copied().collect();
+    let is_undone = |id: &&GroupId| {
+        !is_same(base_groups.get(id), agreed_groups.get(id)) && is_same(base_groups.get(id), new_groups.get(id))
+    };
+    let change = |id: &GroupId| match (base_groups.get(id), agreed_groups.get(id)) {
+        (None, _) => format!("the new group {id}"),
+        (_, None) => format!("the removal of group {id}"),
+        _ => format!("the change of group {id}"),
+    };
+    let mut lines: Vec<String> = ids.into_iter().filter(is_undone).map(change).collect();
+    if base.auto_failback != agreed.auto_failback && new.auto_failback == base.auto_failback {
+        lines.push("the change of auto_failback".to_owned());
+    }
+    if base.witnesses != agreed.witnesses && new.witnesses == base.witnesses {
+        lines.push("the change of the witness".to_owned());
+    }
+    // Constraints are not compared one by one, so any other text may lack the newer ones.
+    let agreed_rules = cluster.rules().digest();
+    if lines.is_empty() && ![cluster.config().rules.digest(), config.rules.digest()].contains(&agreed_rules) {
+        lines.push("the latest change of resources.crm".to_owned());
+    }
+    lines
+}
+
+/// Returns the new resources among `lacking` if a running resource is removed, or shares a group with one of them.
+fn missing(record: &Record, config: &Config, lacking: &BTreeSet<ResourceId>) -> Vec<ResourceId> {
+    let is_running = |spec: &ResourceSpec| record.active_nodes(&spec.id).next().is_some();
+    let kept: BTreeSet<&ResourceId> = config.resources.resources().map(|(_, spec)| &spec.id).collect();
+    let removes_running = record.model.resources().any(|(_, spec)| !kept.contains(&spec.id) && is_running(spec));
+    // In resources.crm the name stays when the agent is mistyped.
+    let is_new = |spec: &ResourceSpec| record.model.resource(&spec.id).is_none_or(|(_, old)| old.agent != spec.agent);
+    let interrupts = |group: &GroupSpec| removes_running || group.resources.iter().any(is_running);
+    let resources = config.resources.resources();
+    let found = resources.filter(|(group, spec)| lacking.contains(&spec.id) && is_new(spec) && interrupts(group));
+    found.map(|(_, spec)| spec.id.clone()).collect()
+}

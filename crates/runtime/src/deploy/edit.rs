@@ -1,0 +1,96 @@
+//! Replaces the texts that a reload has read by those of a version or of a key rotation, and writes them once they are accepted.
+
+use super::store::Store;
+use crate::files::replace;
+use crate::setup::Folders;
+use hearth_config::{KeyMethod, Keys, Sources};
+use hearth_control::{ConfigFiles, KeyStep};
+use std::fmt::Write as _;
+use std::fs::Permissions;
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+/// Returns the files that belong to a version, with the permissions that they have on disk now.
+pub fn config_files(sources: &Sources) -> ConfigFiles {
+    let Sources { ha_cf, haresources, crm, .. } = sources.clone();
+    let mut files = ConfigFiles { ha_cf, haresources, crm, ..ConfigFiles::default() };
+    let mode = |name: &str| Some((name.to_owned(), mode_of(&Path::new(&sources.directory).join(name))?));
+    files.modes = files.texts().into_iter().filter_map(|(name, _)| mode(name)).collect();
+    files
+}
+
+/// Returns `sources` with the texts of `files`.
+pub fn with_files(sources: &Sources, files: &ConfigFiles) -> Sources {
+    let ConfigFiles { ha_cf, haresources, crm, .. } = files.clone();
+    Sources { ha_cf, haresources, crm, ..sources.clone() }
+}
+
+fn mode_of(path: &Path) -> Option<u32> {
+    Some(std::fs::metadata(path).ok()?.permissions().mode() & 0o777)
+}
+
+/// Returns true if the files on disk are neither the running ones nor those of a version that is waiting for a restart.
+pub(crate) fn has_edits(folders: &Folders, on_disk: &ConfigFiles, running: &Sources) -> bool {
+    let store = Store::of(&folders.state);
+    *on_disk != config_files(running) && store.installed().and_then(|id| store.get(id)).as_ref() != Some(on_disk)
+}
+
+/// Writes the files that differ from those on disk, and removes those that `files` does not have.
+pub(crate) fn install(folders: &Folders, on_disk: &ConfigFiles, files: &ConfigFiles) -> io::Result<()> {
+    let changed = || on_disk.texts().into_iter().zip(files.texts()).filter(|(old, new)| old != new);
+    for ((name, old), _) in changed() {
+        old.map_or(Ok(()), |text| Store::of(&folders.state).keep_replaced(name, text))?;
+    }
+    for (_, (name, new)) in changed() {
+        let path = folders.config.join(name);
+        let Some(text) = new else {
+            std::fs::remove_file(&path)?;
+            continue;
+        };
+        // Permissions only narrow, and before a new password is in the file.
+        let wanted = files.modes.get(name).map_or(0o600, |mode| mode & 0o666);
+        let existing = mode_of(&path);
+        if let Some(mode) = existing {
+            std::fs::set_permissions(&path, Permissions::from_mode(mode & (wanted | 0o700)))?;
+        }
+        replace(&path, text.as_bytes())?;
+        if existing.is_none() {
+            std::fs::set_permissions(&path, Permissions::from_mode(wanted))?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the text of authkeys after one step of a key rotation.
+///
+/// # Errors
+/// The step does not fit `keys`, so another rotation has interfered.
+pub(crate) fn rotated(keys: &Keys, step: &KeyStep) -> Result<String, String> {
+    let mut keys = keys.clone();
+    match step {
+        KeyStep::Add { number, .. } if keys.keys.contains_key(number) => return Err(format!("key {number} is in use")),
+        KeyStep::Add { secret, .. } if secret.is_empty() || !secret.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
+            return Err("the new key is not hexadecimal".to_owned());
+        }
+        KeyStep::Add { number, encrypts, secret } => {
+            let method = if *encrypts { KeyMethod::AesSiv } else { KeyMethod::Sha256 };
+            keys.keys.insert(*number, hearth_config::Key { method, text: secret.as_str().into() });
+        }
+        KeyStep::Sign(number) => keys.signing = *number,
+        KeyStep::RemoveOthers(number) if keys.signing != *number => return Err(format!("key {number} does not sign")),
+        KeyStep::RemoveOthers(number) => keys.keys.retain(|known, _| known == number),
+    }
+    let mut text = format!("auth {}\n", keys.signing);
+    for (number, key) in &keys.keys {
+        let method = match key.method {
+            KeyMethod::Crc => "crc",
+            KeyMethod::Md5 => "md5",
+            KeyMethod::Sha1 => "sha1",
+            KeyMethod::Sha256 => "sha256",
+            KeyMethod::AesSiv => "aes-siv",
+        };
+        let _ = writeln!(text, "{}", format!("{number} {method} {}", String::from_utf8_lossy(&key.text)).trim_end());
+    }
+    Ok(text)
+}

@@ -1,0 +1,89 @@
+//! Installs the latest version on this node. That is the same for a node that was online and for one that has missed it.
+
+use super::Deploy;
+use super::store::Store;
+use crate::reload::Edit;
+use hearth_control::{ConfigFiles, FileOperation, FileResult};
+use hearth_controller::Input;
+use hearth_types::{ConfigVersion, VersionKind};
+use std::time::Duration;
+
+/// The first and the longest wait after a failed attempt.
+const RETRY: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));
+
+impl Deploy {
+    /// Installs `version` in the background, and keeps trying until that succeeds or is superseded.
+    pub(crate) fn install(&self, version: ConfigVersion, base: u64) {
+        let mut state = self.state();
+        (state.wanted, state.failure) = (Some(version.id), None);
+        tokio::spawn(self.clone().keep_trying(version, base));
+    }
+
+    /// Gives up a version that could not be installed, because an operator has loaded other files instead.
+    pub(crate) fn on_manual_change(&self) {
+        let mut state = self.state();
+        let Some(id) = state.failure.take().and_then(|_| state.wanted.take()) else { return };
+        let this = self.clone();
+        // If this cannot be written, the next daemon tries the version again.
+        tokio::spawn(async move { this.with_store(move |store| store.set_installed(id)).await });
+    }
+
+    async fn keep_trying(self, version: ConfigVersion, base: u64) {
+        let mut pause = RETRY.0;
+        while self.state().wanted == Some(version.id) {
+            let Err(reason) = self.attempt(&version, base).await else { return };
+            let is_new = {
+                let mut state = self.state();
+                state.wanted == Some(version.id) && state.failure.replace(reason.clone()).as_ref() != Some(&reason)
+            };
+            if is_new {
+                self.report(&version, reason);
+            }
+            tokio::time::sleep(pause).await;
+            pause = RETRY.1.min(pause * 2);
+        }
+    }
+
+    fn report(&self, version: &ConfigVersion, reason: String) {
+        self.0.post.input(Input::NotInstalled { number: version.number, reason });
+    }
+
+    async fn attempt(&self, version: &ConfigVersion, base: u64) -> Result<(), String> {
+        let id = version.id;
+        if self.with_store(Store::installed).await? == Some(id) {
+            return Ok(());
+        }
+        let files = match self.with_store(move |store| store.get(id)).await? {
+            Some(files) => files,
+            None => self.download(version).await?,
+        };
+        if self.state().wanted != Some(id) {
+            return Ok(());
+        }
+        let (number, keeps_edits) = (version.number, version.kind == VersionKind::Step);
+        let outcome = self.load(Edit::Version { files, number, base, keeps_edits }).await?;
+        if !outcome.check.needs_restart.is_empty() {
+            self.report(version, "the files are installed; restart hearthd to load them".to_owned());
+        }
+        self.state().failure = None;
+        self.with_store(move |store| store.set_installed(id)).await?.map_err(|error| error.to_string())
+    }
+
+    /// Fetches a version from a peer. Returns the peer's running files instead if those are newer.
+    async fn download(&self, version: &ConfigVersion) -> Result<ConfigFiles, String> {
+        let mut peers = self.state().nodes.clone();
+        peers.retain(|node| *node != self.0.local);
+        peers.sort_by_key(|node| *node != version.node);
+        for peer in peers {
+            if let FileResult::Fetched { files, newer } = self.run(&peer, FileOperation::Fetch(version.id)).await {
+                let (id, stored) = (version.id, files.clone());
+                // A stored version would be installed by the next attempt, in place of the newer files.
+                if newer.is_none() {
+                    self.with_store(move |store| store.put(id, &stored)).await?.map_err(|error| error.to_string())?;
+                }
+                return Ok(newer.unwrap_or(files));
+            }
+        }
+        Err("no node that has its files is online".to_owned())
+    }
+}

@@ -1,0 +1,183 @@
+//! The driver's share of `hearth apply` and `hearth key rotate` (R-JOIN-6): operations on this node's files, also on behalf of
+//! a peer, and the installation of the version that the cluster has agreed on.
+
+pub(crate) mod edit;
+mod installer;
+mod rpc;
+mod store;
+
+pub use edit::{config_files, with_files};
+pub use rpc::random_bytes;
+
+use crate::control::MainRequest;
+use crate::messages::Post;
+use crate::reload::{Edit, Job, Outcome};
+use hearth_config::{Config, KeyMethod, Keys, Sources};
+use hearth_control::{ConfigFiles, FileOperation, FileResult, KeyStep, Progress};
+use hearth_types::NodeName;
+use rpc::Rpc;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use store::Store;
+use tokio::sync::{mpsc, oneshot};
+
+/// The service. Clones share their state.
+#[derive(Clone)]
+pub(crate) struct Deploy(Arc<Shared>);
+
+struct Shared {
+    local: NodeName,
+    store: Store,
+    rpc: Rpc,
+    post: Post,
+    main: mpsc::Sender<MainRequest>,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// The texts that the running configuration was parsed from.
+    running: Arc<Sources>,
+    nodes: Vec<NodeName>,
+    keys: Keys,
+    /// The id of the version that is to be installed.
+    wanted: Option<u64>,
+    /// Why the last attempt to install it has failed.
+    failure: Option<String>,
+    /// The key rotation that began last. The steps of an earlier one are refused, so that two cannot interleave.
+    rotation: Option<u64>,
+}
+
+impl Deploy {
+    pub(crate) fn new(
+        config: &Config,
+        running: Sources,
+        state: &Path,
+        post: Post,
+        main: mpsc::Sender<MainRequest>,
+    ) -> Deploy {
+        let (store, rpc) = (Store::of(state), Rpc::new(post.clone()));
+        let (running, nodes, keys) = (Arc::new(running), config.cluster.nodes.clone(), config.keys.clone());
+        let state = Mutex::new(State { running, nodes, keys, wanted: None, failure: None, rotation: None });
+        Deploy(Arc::new(Shared { local: config.cluster.local.clone(), store, rpc, post, main, state }))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the texts that the running configuration was parsed from.
+    pub(crate) fn running(&self) -> Arc<Sources> {
+        self.state().running.clone()
+    }
+
+    /// Records that the daemon has loaded other files.
+    pub(crate) fn on_loaded(&self, config: &Config, sources: Sources) {
+        let mut state = self.state();
+        (state.running, state.nodes, state.keys) =
+            (Arc::new(sources), config.cluster.nodes.clone(), config.keys.clone());
+    }
+
+    /// Handles a frame from the driver of a peer.
+    pub(crate) fn receive(&self, peer: NodeName, frame: &[u8]) {
+        let Some((request, responder)) = self.0.rpc.receive(peer, frame) else { return };
+        let this = self.clone();
+        tokio::spawn(async move {
+            let result = match serde_json::from_slice(&request) {
+                Ok(operation) => this.run_here(operation).await,
+                Err(_) => Err("hearthd is of another version there".to_owned()),
+            };
+            let response = serde_json::to_vec(&result.unwrap_or_else(FileResult::Failed));
+            this.0.rpc.respond(responder, response.unwrap_or_default());
+        });
+    }
+
+    /// Carries out an operation on `node`, which may be this one.
+    pub(crate) async fn run(&self, node: &NodeName, operation: FileOperation) -> FileResult {
+        let result = match *node == self.0.local {
+            true => self.run_here(operation).await,
+            false => self.run_on_peer(node, &operation).await,
+        };
+        result.unwrap_or_else(FileResult::Failed)
+    }
+
+    async fn run_on_peer(&self, node: &NodeName, operation: &FileOperation) -> Result<FileResult, String> {
+        let request = serde_json::to_vec(operation).map_err(|error| error.to_string())?;
+        let response = self.0.rpc.call(node, request).await?;
+        serde_json::from_slice(&response).map_err(|_| "hearthd is of another version there".to_owned())
+    }
+
+    async fn run_here(&self, operation: FileOperation) -> Result<FileResult, String> {
+        match operation {
+            FileOperation::Check(files) => Ok(FileResult::Checked(self.load(Edit::Check(files)).await?.check)),
+            FileOperation::Store(id, files) => {
+                self.with_store(move |store| store.put(id, &files)).await?.map_err(|error| error.to_string())?;
+                Ok(FileResult::Done)
+            }
+            FileOperation::Fetch(id) => self.fetch(id).await,
+            FileOperation::Running => Ok(FileResult::Running(self.running_files().await?)),
+            FileOperation::Progress(id) => {
+                if self.with_store(Store::installed).await? == Some(id) {
+                    return Ok(FileResult::Progress(Progress::Installed));
+                }
+                let state = self.state();
+                let failure = state.failure.clone().filter(|_| state.wanted == Some(id));
+                Ok(FileResult::Progress(failure.map_or(Progress::Pending, Progress::Failed)))
+            }
+            FileOperation::ListKeys => {
+                let keys = &self.state().keys;
+                let encrypts = keys.keys.get(&keys.signing).is_some_and(|key| key.method == KeyMethod::AesSiv);
+                Ok(FileResult::Keys { numbers: keys.keys.keys().copied().collect(), encrypts })
+            }
+            FileOperation::RotateKey(rotation, step) => self.rotate_key(rotation, step).await,
+        }
+    }
+
+    async fn running_files(&self) -> Result<ConfigFiles, String> {
+        let running = self.running();
+        self.with_store(move |_| config_files(&running)).await
+    }
+
+    async fn fetch(&self, id: u64) -> Result<FileResult, String> {
+        let (files, installed) = self.with_store(move |store| (store.get(id), store.installed())).await?;
+        let files = files.ok_or("the files of that version are not stored there")?;
+        let running = self.running();
+        let newer = self.with_store(move |_| {
+            // Files that are waiting for a restart are on disk, but not running.
+            let on_disk = crate::files::read(Path::new(&running.directory)).ok().map(|it| config_files(&it));
+            (config_files(&running), on_disk)
+        });
+        let (running, on_disk) = newer.await?;
+        let is_superseded = installed == Some(id) && running != files && on_disk.as_ref() != Some(&files);
+        Ok(FileResult::Fetched { files, newer: is_superseded.then_some(running) })
+    }
+
+    async fn rotate_key(&self, rotation: u64, step: KeyStep) -> Result<FileResult, String> {
+        {
+            let mut state = self.state();
+            if matches!(step, KeyStep::Add { .. }) {
+                state.rotation = Some(rotation);
+            } else if state.rotation != Some(rotation) {
+                return Err("another key rotation has begun, or hearthd was restarted".to_owned());
+            }
+        }
+        self.load(Edit::Keys(step)).await.map(|_| FileResult::Done)
+    }
+
+    /// Has the main thread read the files with `edit`, in turn with all other reloads.
+    async fn load(&self, edit: Edit) -> Result<Outcome, String> {
+        let (answer, answered) = oneshot::channel();
+        let stopping = || "hearthd is stopping".to_owned();
+        let job = Job { commit: !matches!(edit, Edit::Check(_)), edit: Some(edit), force: false };
+        self.0.main.send(MainRequest::Load { job, answer }).await.map_err(|_| stopping())?;
+        answered.await.map_err(|_| stopping())?
+    }
+
+    /// Runs `work` on a thread that may wait for the disk.
+    async fn with_store<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Store) -> T + Send + 'static,
+    ) -> Result<T, String> {
+        let store = self.0.store.clone();
+        tokio::task::spawn_blocking(move || work(&store)).await.map_err(|error| error.to_string())
+    }
+}

@@ -1,0 +1,216 @@
+//! Encrypted calls between the drivers of two nodes.
+//!
+//! The frames travel over the controller's channels, which authenticate them, and so they are part of recordings. Each call has a
+//! key of its own from an X25519 exchange that nobody stores. Neither a recording nor the cluster's key can decrypt it later.
+
+use crate::messages::Post;
+use hearth_controller::Input;
+use hearth_types::NodeName;
+use ring::rand::{SecureRandom, SystemRandom};
+use ring::{aead, agreement, hkdf};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// How long a peer may take to accept a call. The caller then tries again with a new key.
+const ACCEPT_WITHIN: Duration = Duration::from_secs(2);
+const ATTEMPTS: usize = 5;
+/// How long it may take to respond. Reading files may wait for a name server, and a serial line is slow.
+const RESPOND_WITHIN: Duration = Duration::from_secs(45);
+/// Accepted calls whose request has not arrived yet.
+const ACCEPTED_MAX: usize = 128;
+
+/// The first byte of a frame. Eight bytes that identify the call follow, and then the body.
+const OFFER: u8 = 1;
+const ACCEPT: u8 = 2;
+const REQUEST: u8 = 3;
+const RESPONSE: u8 = 4;
+
+type CallId = [u8; 8];
+/// The peer, the call, and the kind of frame.
+type Expected = (NodeName, CallId, u8);
+
+/// One node's end of all calls.
+pub(super) struct Rpc {
+    post: Post,
+    /// The frames that local callers are waiting for.
+    waiting: Mutex<BTreeMap<Expected, oneshot::Sender<Vec<u8>>>>,
+    accepted: Mutex<VecDeque<Responder>>,
+}
+
+/// The means to respond to one call.
+pub(super) struct Responder {
+    peer: NodeName,
+    id: CallId,
+    key: aead::LessSafeKey,
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns bytes from the kernel's random number generator.
+///
+/// # Errors
+/// The kernel provides none.
+pub fn random_bytes<const N: usize>() -> Result<[u8; N], String> {
+    let mut bytes = [0; N];
+    SystemRandom::new().fill(&mut bytes).map_err(|_| "the kernel provides no random numbers")?;
+    Ok(bytes)
+}
+
+fn key_pair() -> Option<(agreement::EphemeralPrivateKey, agreement::PublicKey)> {
+    let private = agreement::EphemeralPrivateKey::generate(&agreement::X25519, &SystemRandom::new()).ok()?;
+    let public = private.compute_public_key().ok()?;
+    Some((private, public))
+}
+
+fn shared_key(private: agreement::EphemeralPrivateKey, peer_public: &[u8], id: CallId) -> Option<aead::LessSafeKey> {
+    let derive = |secret: &[u8]| {
+        let extracted = hkdf::Salt::new(hkdf::HKDF_SHA256, &id).extract(secret);
+        let key = extracted.expand(&[b"hearth files 1"], &aead::CHACHA20_POLY1305).ok()?;
+        Some(aead::LessSafeKey::new(key.into()))
+    };
+    agreement::agree_ephemeral(private, &agreement::UnparsedPublicKey::new(&agreement::X25519, peer_public), derive)
+        .ok()?
+}
+
+/// A key encrypts one frame of each kind, so the kind is a unique nonce.
+fn nonce(kind: u8) -> aead::Nonce {
+    aead::Nonce::assume_unique_for_key([kind; aead::NONCE_LEN])
+}
+
+fn encrypt(key: &aead::LessSafeKey, kind: u8, mut body: Vec<u8>) -> Option<Vec<u8>> {
+    key.seal_in_place_append_tag(nonce(kind), aead::Aad::empty(), &mut body).ok()?;
+    Some(body)
+}
+
+fn decrypt(key: &aead::LessSafeKey, kind: u8, mut body: Vec<u8>) -> Option<Vec<u8>> {
+    Some(key.open_in_place(nonce(kind), aead::Aad::empty(), &mut body).ok()?.to_vec())
+}
+
+impl Rpc {
+    pub(super) fn new(post: Post) -> Rpc {
+        Rpc { post, waiting: Mutex::default(), accepted: Mutex::default() }
+    }
+
+    /// Sends `request` to `peer` and returns its response. The peer handles it at most once.
+    ///
+    /// # Errors
+    /// No response has come. The peer may have handled the request all the same.
+    pub(super) async fn call(&self, peer: &NodeName, request: Vec<u8>) -> Result<Vec<u8>, String> {
+        let failed = || "the encrypted connection failed".to_owned();
+        for _ in 0..ATTEMPTS {
+            let (id, (private, public)) = (random_bytes()?, key_pair().ok_or_else(failed)?);
+            let Some(accept) = self.exchange(peer, id, OFFER, public.as_ref(), ACCEPT_WITHIN).await else { continue };
+            let key = shared_key(private, &accept, id).ok_or_else(failed)?;
+            let request = encrypt(&key, REQUEST, request).ok_or_else(failed)?;
+            let Some(response) = self.exchange(peer, id, REQUEST, &request, RESPOND_WITHIN).await else { break };
+            return decrypt(&key, RESPONSE, response).ok_or_else(failed);
+        }
+        Err("hearthd does not answer there".to_owned())
+    }
+
+    /// Sends a frame, and returns the body of the frame that answers it.
+    async fn exchange(&self, peer: &NodeName, id: CallId, kind: u8, body: &[u8], within: Duration) -> Option<Vec<u8>> {
+        let (expected, (sender, receiver)) = ((peer.clone(), id, kind + 1), oneshot::channel());
+        locked(&self.waiting).insert(expected.clone(), sender);
+        self.send(peer, id, kind, body);
+        let answer = tokio::time::timeout(within, receiver).await;
+        locked(&self.waiting).remove(&expected);
+        answer.ok()?.ok()
+    }
+
+    fn send(&self, peer: &NodeName, id: CallId, kind: u8, body: &[u8]) {
+        self.post.input(Input::ToPeer { node: peer.clone(), payload: [&[kind][..], &id, body].concat() });
+    }
+
+    /// Handles a frame from `peer`. Returns the request if the frame carries one; malformed frames are dropped.
+    pub(super) fn receive(&self, peer: NodeName, frame: &[u8]) -> Option<(Vec<u8>, Responder)> {
+        let (&kind, rest) = frame.split_first()?;
+        let (&id, body) = rest.split_first_chunk()?;
+        match kind {
+            OFFER => {
+                let (private, public) = key_pair()?;
+                let key = shared_key(private, body, id)?;
+                self.send(&peer, id, ACCEPT, public.as_ref());
+                let mut accepted = locked(&self.accepted);
+                accepted.truncate(ACCEPTED_MAX - 1);
+                accepted.push_front(Responder { peer, id, key });
+                None
+            }
+            REQUEST => {
+                let mut accepted = locked(&self.accepted);
+                let index = accepted.iter().position(|call| call.peer == peer && call.id == id)?;
+                let responder = accepted.remove(index)?;
+                Some((decrypt(&responder.key, REQUEST, body.to_vec())?, responder))
+            }
+            _ => {
+                // The caller may have given up.
+                let _ = locked(&self.waiting).remove(&(peer, id, kind))?.send(body.to_vec());
+                None
+            }
+        }
+    }
+
+    pub(super) fn respond(&self, responder: Responder, response: Vec<u8>) {
+        if let Some(response) = encrypt(&responder.key, RESPONSE, response) {
+            self.send(&responder.peer, responder.id, RESPONSE, &response);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::messages::{Mailbox, News, mailbox};
+
+    async fn frame(mailbox: &mut Mailbox) -> Vec<u8> {
+        loop {
+            match mailbox.take() {
+                Some(News::Input(input)) => match *input {
+                    Input::ToPeer { payload, .. } => return payload,
+                    other => panic!("{other:?}"),
+                },
+                _ => tokio::task::yield_now().await,
+            }
+        }
+    }
+
+    /// Harm: a key or a fence password can be read in a recording, or a repeated frame repeats an operation.
+    #[tokio::test]
+    async fn a_call_is_unreadable_on_its_way_and_is_handled_once() {
+        let ((post_a, mut from_a), (post_b, mut from_b)) = (mailbox().unwrap(), mailbox().unwrap());
+        let (a, b, name_b) = (Rpc::new(post_a), Rpc::new(post_b), NodeName::new("b"));
+        let network = async {
+            assert!(b.receive("a".into(), &frame(&mut from_a).await).is_none());
+            a.receive("b".into(), &frame(&mut from_b).await);
+            let request = frame(&mut from_a).await;
+            assert!(b.receive("c".into(), &request).is_none(), "another node cannot use the call");
+            let (plain, responder) = b.receive("a".into(), &request).unwrap();
+            assert_eq!(plain, b"hunter2");
+            assert!(b.receive("a".into(), &request).is_none());
+            b.respond(responder, b"hunter3".to_vec());
+            let response = frame(&mut from_b).await;
+            a.receive("b".into(), &response);
+            [request, response].concat()
+        };
+        let both = async { tokio::join!(a.call(&name_b, b"hunter2".to_vec()), network) };
+        let (response, seen) = tokio::time::timeout(Duration::from_secs(30), both).await.unwrap();
+        assert_eq!(response.unwrap(), b"hunter3");
+        assert!(!seen.windows(6).any(|bytes| bytes == b"hunter"));
+    }
+
+    #[test]
+    fn malformed_frames_are_dropped() {
+        let (post, mut sent) = mailbox().unwrap();
+        let rpc = Rpc::new(post);
+        for kind in 0..6 {
+            for length in [0, 1, 8, 9, 30, 100] {
+                assert!(rpc.receive("a".into(), &vec![kind; length]).is_none());
+            }
+        }
+        assert!(sent.take().is_none());
+    }
+}

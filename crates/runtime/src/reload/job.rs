@@ -1,0 +1,92 @@
+//! The kinds of reload: which texts each one reads, what refuses it, and whether its resources replace the cluster's.
+
+use hearth_config::ListChange;
+use hearth_control::{ConfigFiles, FileCheck, KeyStep};
+use hearth_controller::{Precedence, Review};
+
+/// What is changed in the files before they are parsed.
+#[derive(Clone, Debug)]
+pub(crate) enum Edit {
+    /// The list of nodes in ha.cf.
+    List(ListChange),
+    /// All of resources.crm but its fence devices.
+    Resources(String),
+    /// All files but authkeys, only to check them.
+    Check(ConfigFiles),
+    /// All files but authkeys, to install a version.
+    Version {
+        files: ConfigFiles,
+        number: u64,
+        /// The digest for [`Precedence::Over`].
+        base: u64,
+        /// Leaves edited files on disk. They are the goal of which this version is an intermediate step.
+        keeps_edits: bool,
+    },
+    /// authkeys.
+    Keys(KeyStep),
+}
+
+/// One reload.
+#[derive(Clone, Debug)]
+pub(crate) struct Job {
+    /// `None` reads the files as they are.
+    pub(crate) edit: Option<Edit>,
+    /// False only checks the edit.
+    pub(crate) commit: bool,
+    /// `hearth reload --force`.
+    pub(crate) force: bool,
+}
+
+/// The result of a [`Job`] that was not refused.
+pub(crate) struct Outcome {
+    pub(crate) check: FileCheck,
+}
+
+impl Job {
+    /// Returns the job of `hearth reload`.
+    pub(crate) fn plain(force: bool) -> Job {
+        Job { edit: None, commit: true, force }
+    }
+
+    /// Returns its cause, for the log.
+    pub(crate) fn title(&self) -> String {
+        match &self.edit {
+            None | Some(Edit::Check(_)) => "a check".to_owned(),
+            Some(Edit::List(change)) => format!("a change of the list of nodes ({})", change.node()),
+            Some(Edit::Resources(_)) => "a change of resources.crm for all nodes".to_owned(),
+            Some(Edit::Version { number, .. }) => format!("configuration version {number}"),
+            Some(Edit::Keys(_)) => "hearth key rotate".to_owned(),
+        }
+    }
+
+    pub(super) fn precedence(&self) -> Precedence {
+        match &self.edit {
+            Some(Edit::Version { base, .. }) => Precedence::Over(*base),
+            Some(Edit::Keys(_)) => Precedence::Never,
+            _ if self.force => Precedence::Always,
+            _ => Precedence::UnlessOutdated,
+        }
+    }
+
+    /// Returns why the files must not be loaded, one line each. A check only reports these reasons.
+    pub(super) fn refusals(&self, objections: &[String], review: &Review) -> Vec<String> {
+        let mut refusals = if matches!(self.edit, Some(Edit::Check(_))) { Vec::new() } else { objections.to_vec() };
+        if self.edit.is_some() || self.force || review.is_stale {
+            return refusals;
+        }
+        if !review.undone.is_empty() {
+            refusals.push(format!(
+                "the files on this node were outdated before they were edited, so loading them would undo {}; edit the files of \
+                 a current node and run `hearth apply` there, or use `hearth reload --force`",
+                review.undone.join(", ")
+            ));
+        }
+        refusals.extend(review.missing.iter().map(|resource| {
+            format!(
+                "the agent of {resource} is not installed on this node, and a running resource would be stopped for it; correct \
+                 the name, or use `hearth reload --force` if other nodes have that agent"
+            )
+        }));
+        refusals
+    }
+}

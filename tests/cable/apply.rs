@@ -1,0 +1,201 @@
+//! `hearth apply`, `rollback` and `key rotate`, and reloads that would do harm, under a client (R-JOIN-6).
+
+use crate::bench::{ADDRESS_LINE, Bench, PATIENCE};
+use hearth_lab::{Files, now, wait_until};
+use std::time::Duration;
+
+const SECOND: &str = "a 10.77.0.51/24/eth0\n";
+const THIRD: &str = "b 10.77.0.52/24/eth0\n";
+
+/// Runs `hearth`, requires the exit `code`, and returns what it printed.
+#[track_caller]
+fn run(bench: &Bench, node: &str, words: &[&str], code: i32) -> String {
+    let directory: &[&str] = if ["apply", "rollback"].contains(&words[0]) { &["-d", "/mnt/ha.d"] } else { &[] };
+    let output = bench.cluster.hearth(node, &[words, directory].concat()).unwrap();
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    if output.status.code() != Some(code) {
+        bench.fail(&format!("{words:?} on {node}: {:?}, not {code}\n{text}", output.status.code()));
+    }
+    text
+}
+
+fn file(bench: &Bench, node: &str, name: &str) -> String {
+    std::fs::read_to_string(bench.cluster.lab.room(node).join("ha.d").join(name)).unwrap()
+}
+
+fn edit(bench: &Bench, node: &str, name: &str, change: impl FnOnce(String) -> String) {
+    let text = change(file(bench, node, name));
+    std::fs::write(bench.cluster.lab.room(node).join("ha.d").join(name), text).unwrap();
+}
+
+fn await_groups(bench: &Bench, node: &str, count: usize) {
+    bench.wait(node, &format!("{count} groups are running"), |status| {
+        status.groups.len() == count && status.groups.iter().all(|group| group.state == "started")
+    });
+}
+
+#[track_caller]
+fn assert_undisturbed(bench: &Bench, since: u64) {
+    let sample = bench.sample(since, now());
+    if sample.has_left("a") || sample.owners.two > 0 {
+        bench.fail(&format!("the address has moved: {:?}", sample.owners));
+    }
+    let alarms = ["a", "b"].map(|node| run(bench, node, &["timeline", "--json"], 0)).concat();
+    assert!(sample.was_frozen || !alarms.contains("\"node-died\""), "{alarms}");
+}
+
+/// Returns every byte that `node` has stored, apart from its private copies of the files.
+fn stored(bench: &Bench, node: &str) -> Vec<u8> {
+    let (mut bytes, mut paths) = (Vec::new(), vec![bench.cluster.lab.room(node).join("state")]);
+    while let Some(path) = paths.pop() {
+        match std::fs::read_dir(&path) {
+            Ok(_) if path.ends_with("versions") => {}
+            Ok(entries) => paths.extend(entries.map(|entry| entry.unwrap().path())),
+            Err(_) => bytes.extend(std::fs::read(&path).unwrap_or_default()),
+        }
+    }
+    bytes
+}
+
+fn contains(bytes: &[u8], text: &str) -> bool {
+    bytes.windows(text.len()).any(|window| window == text.as_bytes())
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_change_reaches_every_node_and_can_be_rolled_back() {
+    let (bench, since) = (Bench::address(""), now());
+    run(&bench, "b", &["apply", "--yes"], 1);
+    edit(&bench, "b", "haresources", |text| text + SECOND);
+    let plan = run(&bench, "b", &["apply", "--dry-run"], 0);
+    assert!(plan.contains(&format!("+{SECOND}")) && plan.contains("start 10.77.0.51/24/eth0 on a"), "{plan}");
+    run(&bench, "b", &["apply"], 1);
+    assert_eq!(file(&bench, "a", "haresources"), ADDRESS_LINE, "nobody has confirmed it");
+
+    let result: serde_json::Value = serde_json::from_str(&run(&bench, "b", &["apply", "--yes", "--json"], 0)).unwrap();
+    assert_eq!((&result["changed"], &result["version"]), (&true.into(), &2.into()), "{result}");
+    let status = bench.cluster.status("b").unwrap();
+    assert!(status.groups.len() == 2 && status.groups.iter().all(|it| it.state == "started"), "it returned too early");
+    assert_eq!(file(&bench, "a", "haresources"), [ADDRESS_LINE, SECOND].concat());
+    assert!(run(&bench, "a", &["history"], 0).contains("root@b"));
+    assert!(run(&bench, "a", &["history", "2"], 0).contains(&format!("+{SECOND}")));
+
+    run(&bench, "a", &["rollback", "--yes"], 0);
+    assert_eq!(["a", "b"].map(|node| file(&bench, node, "haresources")), [ADDRESS_LINE; 2]);
+    await_groups(&bench, "b", 1);
+    assert_undisturbed(&bench, since);
+}
+
+/// Harm: a node returns with last week's files, or brings back a version that a reload has replaced since.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_node_that_was_off_gets_the_newest_files() {
+    let bench = Bench::address("");
+    bench.order("b", &["stop"]);
+    edit(&bench, "a", "ha.cf", |text| text + "unfenced_takeover no\n");
+    edit(&bench, "a", "haresources", |text| text + SECOND);
+    assert!(run(&bench, "a", &["apply", "--yes"], 0).contains("b is offline"));
+    assert!(run(&bench, "a", &["key", "rotate"], 2).contains("b is offline"));
+    edit(&bench, "a", "haresources", |text| text + THIRD);
+    run(&bench, "a", &["reload"], 0);
+    bench.cluster.start("b").unwrap();
+    let is_equal = || ["ha.cf", "haresources"].iter().all(|name| file(&bench, "a", name) == file(&bench, "b", name));
+    if wait_until(PATIENCE, Duration::from_millis(50), || is_equal().then_some(())).is_none() {
+        bench.fail("b has kept its old files");
+    }
+    bench.wait("b", "no files differ", |status| status.notes.iter().all(|note| !note.contains("differs")));
+    await_groups(&bench, "b", 3);
+}
+
+/// Harm: a reload or an apply on a node with outdated files removes what was added since.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn outdated_files_undo_nothing() {
+    let bench = Bench::address("");
+    edit(&bench, "a", "haresources", |text| text + SECOND);
+    run(&bench, "a", &["reload"], 0);
+    await_groups(&bench, "b", 2);
+    assert!(run(&bench, "b", &["reload"], 0).contains("outdated"));
+    assert!(run(&bench, "b", &["apply", "--yes"], 6).contains("10.77.0.51"));
+    edit(&bench, "b", "haresources", |text| text + THIRD);
+    assert!(run(&bench, "b", &["reload"], 6).contains("10.77.0.51"));
+    assert!(run(&bench, "a", &["apply", "--yes"], 6).contains("edits that were never applied"));
+    await_groups(&bench, "b", 2);
+    assert!(!run(&bench, "a", &["timeline", "--json"], 0).contains("\"resource-stopping\""));
+
+    edit(&bench, "b", "haresources", |text| text + SECOND);
+    assert!(run(&bench, "b", &["reload"], 0).contains("10.77.0.52/24/eth0 is new"));
+    await_groups(&bench, "a", 3);
+    assert!(run(&bench, "a", &["reload", "--force"], 0).contains("10.77.0.52/24/eth0 is gone"));
+    await_groups(&bench, "b", 2);
+}
+
+/// Harm: one wrong letter stops the service on all nodes.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_mistyped_agent_stops_nothing() {
+    let (bench, since) = (Bench::group(""), now());
+    for typo in ["wbe", "web extra"] {
+        edit(&bench, "a", "haresources", |_| format!("a 10.77.0.50/24/eth0 {typo}\n"));
+        assert!(run(&bench, "a", &["apply", "--yes"], 6).contains("no online node has the agent"));
+        assert!(run(&bench, "a", &["reload"], 6).contains("--force"));
+    }
+    assert_undisturbed(&bench, since);
+    assert!(run(&bench, "a", &["apply", "--yes", "--force"], 2).contains("hearth rollback"));
+    run(&bench, "b", &["rollback", "--yes"], 0);
+    await_groups(&bench, "b", 1);
+}
+
+/// Harm: the nodes lose each other while one has the new port or the new times, and both serve.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn paths_and_times_change_in_steps() {
+    let (bench, since) = (Bench::address(""), now());
+    let times = Files::default().ha_cf;
+    let original = file(&bench, "a", "ha.cf");
+    edit(&bench, "a", "ha.cf", |text| text.replace(&times, "udpport 1694\nkeepalive 1\ndeadtime 10\n"));
+    assert!(run(&bench, "a", &["apply", "--yes"], 0).contains("side by side"));
+    assert_eq!(file(&bench, "a", "ha.cf"), file(&bench, "b", "ha.cf"));
+    run(&bench, "b", &["rollback", "--yes"], 0);
+    assert_eq!(["a", "b"].map(|node| file(&bench, node, "ha.cf")), [original.clone(), original.clone()]);
+
+    // No node has these addresses.
+    let mistyped = |line: &str| if line.starts_with("ucast") { format!("{line}9\n") } else { format!("{line}\n") };
+    edit(&bench, "a", "ha.cf", |text| {
+        text.lines().map(mistyped).collect::<String>().replacen("keepalive", "udpport 1695\nkeepalive", 1)
+    });
+    let edited = file(&bench, "a", "ha.cf");
+    run(&bench, "a", &["apply", "--yes"], 6);
+    assert_eq!(["a", "b"].map(|node| file(&bench, node, "ha.cf")), [edited, original]);
+    assert_undisturbed(&bench, since);
+}
+
+/// R-WIRE-3. Harm: the rotation splits the cluster, or a key or a password ends up in a file that is sent to support.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn keys_and_passwords_travel_unseen() {
+    let (bench, since) = (Bench::address("record 8M\n"), now());
+    let old = file(&bench, "a", "authkeys");
+    run(&bench, "b", &["key", "rotate"], 0);
+    let new = file(&bench, "a", "authkeys");
+    assert!(new != old && new == file(&bench, "b", "authkeys") && new.lines().count() == 2, "{new}");
+    let agent = "#!/bin/sh\ncat >/dev/null\n";
+    for node in ["a", "b"] {
+        let files =
+            Files { authkeys: new.clone(), scripts: vec![("fence_x".into(), agent.into())], ..bench.files.clone() };
+        bench.cluster.write(node, &files).unwrap();
+    }
+    let device = "stonith_host * /mnt/ha.d/resource.d/fence_x pcmk_host_list=a,b password=correct-horse\n";
+    edit(&bench, "a", "ha.cf", |text| text + device);
+    assert!(!run(&bench, "a", &["apply", "--yes"], 0).contains("correct-horse"));
+    assert!(file(&bench, "b", "ha.cf").contains("correct-horse"));
+    assert_undisturbed(&bench, since);
+
+    run(&bench, "b", &["stop", "--all"], 0);
+    for node in ["a", "b"] {
+        wait_until(PATIENCE, Duration::from_millis(20), || bench.cluster.status(node).err()).expect("the daemon exits");
+        let bytes = stored(&bench, node);
+        assert!(contains(&bytes, "10.77.0.50"), "the state was not found");
+        assert!(!contains(&bytes, "correct-horse") && !contains(&bytes, new.split_whitespace().last().unwrap()));
+    }
+}
