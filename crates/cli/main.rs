@@ -28,11 +28,13 @@ mod habits;
 #[path = "../daemon/options.rs"]
 mod hearthd;
 mod hearthd_check;
+mod labels;
 mod lvs;
 mod monitor;
 mod moves;
 mod old;
 mod page;
+mod planned;
 mod printable;
 mod remote;
 mod replay;

@@ -50,6 +50,7 @@ fn daemon(options: Options) -> ExitCode {
     }
     if !options.check {
         hurry();
+        hearth_runtime::stop_marker::clear(&folders.run);
     }
     let node = options.node.as_deref();
     let read = if options.check { configuration(&folders, node).map(Some) } else { wait_for_names(&folders, node) };

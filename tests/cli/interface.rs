@@ -35,6 +35,11 @@ const PREFIXES: [(&str, &str); 17] = [
     ("MaintenanceView", "maintenance[]."),
     ("ServedView", "served[]."),
     ("OutageView", "served[].outages[]."),
+    ("Counters", "counters."),
+    ("FailoverCount", "counters.failovers[]."),
+    ("FailureCount", "counters.failures[]."),
+    ("FenceCount", "counters.fences[]."),
+    ("OutageHistogram", "counters.outages[]."),
     ("TimelineEvent", "event."),
 ];
 
@@ -43,7 +48,7 @@ fn every_json_member_is_documented() {
     let documentation = documentation();
     let mut missing = Vec::new();
     let mut checked = 0;
-    for source in ["status.rs", "reply.rs"] {
+    for source in ["status.rs", "status/counters.rs", "reply.rs"] {
         let path = format!("{}/crates/control/src/{source}", env!("CARGO_MANIFEST_DIR"));
         let mut prefix = None;
         let mut is_hidden = false;

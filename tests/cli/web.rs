@@ -174,11 +174,11 @@ fn rules_dashboard_and_documents_name_figures_that_exist() {
     let names = |text: &str| {
         let words =
             text.split(|c: char| !(c.is_ascii_lowercase() || c == '_')).filter(|word| word.starts_with("hearth_"));
-        words.map(str::to_owned).collect::<BTreeSet<_>>()
+        words.map(|name| name.trim_end_matches("_bucket").trim_end_matches("_sum").to_owned()).collect::<BTreeSet<_>>()
     };
     let source = read("crates/cli/web/metrics.rs");
-    let known: BTreeSet<String> =
-        source.split("family(\"").skip(1).filter_map(|rest| rest.split('"').next()).map(str::to_owned).collect();
+    let known =
+        names(&source[source.find("fn metrics").expect("the code")..source.find("#[cfg(test)]").expect("tests")]);
     assert!(known.len() > 10, "{known:?}");
     for path in ["etc/prometheus/hearth.rules.yml", "etc/grafana/hearth.json", "docs/watching.md"] {
         let unknown: Vec<_> = names(&read(path)).difference(&known).cloned().collect();

@@ -1,6 +1,7 @@
 //! `hearth monitor`: the cluster on a whole terminal, with keys for everyday orders.
 
 mod draw;
+mod rows;
 mod screen;
 #[cfg(test)]
 mod tests;
@@ -16,7 +17,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 /// Events that are kept for the screen.
-const EVENTS: usize = 200;
+const EVENTS: usize = 500;
 /// An order may take as long as the slowest service to stop.
 const ORDER: Duration = Duration::from_secs(300);
 /// Until the daemon is asked again that did not answer.
@@ -44,11 +45,12 @@ pub(crate) fn run(socket: &Path, look: &Look) -> Result<Exit, Trouble> {
     std::thread::spawn(move || follow(&path, &follower));
     std::thread::spawn(move || read_keys(&keys));
     let screen = Screen {
-        status: Err("hearthd is being asked".into()),
+        status: Err("Connecting to hearthd ...".into()),
         events: Vec::new(),
         chosen: None,
         question: None,
         told: None,
+        is_verbose: false,
         colour: look.colour,
         zone: look.zone.clone(),
     };

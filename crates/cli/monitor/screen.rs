@@ -17,6 +17,8 @@ pub(super) struct Screen {
     pub(super) question: Option<Question>,
     /// What came of the last order, or an explanation.
     pub(super) told: Option<String>,
+    /// True if the timeline includes the unimportant events.
+    pub(super) is_verbose: bool,
     pub(super) colour: bool,
     pub(super) zone: TimeZone,
 }
@@ -61,7 +63,7 @@ impl Screen {
     pub(super) fn press(&mut self, key: Key) -> Answer {
         if let Some(question) = self.question.take() {
             if matches!(key, Key::Letter('y' | 'Y')) {
-                self.told = Some("Under way ...".into());
+                self.told = Some("In progress ...".into());
                 return Answer::Ask(question.order);
             }
             self.told = Some("Nothing was changed.".into());
@@ -73,6 +75,7 @@ impl Screen {
             Key::Down | Key::Letter('j') => self.choose(self.place() + 1),
             Key::Escape if had_told => {}
             Key::Escape | Key::Letter('q') => return Answer::Quit,
+            Key::Letter('v') => self.is_verbose = !self.is_verbose,
             Key::Letter(letter) => return self.order(letter),
         }
         Answer::Nothing
@@ -87,31 +90,28 @@ impl Screen {
         let Ok(status) = &self.status else { return Answer::Nothing };
         let here = status.local.clone();
         if letter == 'h' {
-            let text =
-                "Move every group to the node that it prefers? Those that move are down while they stop and start.";
+            let text = "Fail back all groups to their preferred nodes? Each group that moves will be down until it has restarted.";
             return self.ask(text.into(), Request::Failback { wait: true });
         }
         let Some(group) = status.groups.get(self.place()).cloned() else { return Answer::Nothing };
-        let name = clean(&group.id).into_owned();
+        let name = clean(group.label()).into_owned();
         let which = || Which::Groups(vec![group.id.clone()]);
         let runs_here = group.node.as_ref() == Some(&here);
-        let pause = "It is down while it stops there and starts";
+        let pause = "It will be down until it has started";
         match letter {
-            't' if runs_here => self.told = Some(format!("{name} is on {here} already.")),
+            't' if runs_here => self.told = Some(format!("{name} is already on {here}.")),
             't' => {
                 let from = group.node.as_ref().map(|node| format!(" from {node}")).unwrap_or_default();
                 let text = format!("Move {name}{from} to {here}, this node? {pause} here.");
                 return self.ask(text, Request::Takeover { which: which(), wait: true });
             }
-            's' if !runs_here => self.told = Some(format!("{name} is not on {here}: only its own node gives it away.")),
+            's' if !runs_here => self.told = Some(format!("{name} is not on {here}. To move it, use `hearth move`.")),
             's' => {
-                let text = format!(
-                    "Move {name} away from {here}, this node? It is down while it stops here and starts there."
-                );
+                let text = format!("Move {name} away from {here}, this node? {pause} on another node.");
                 return self.ask(text, Request::Standby { which: which(), wait: true });
             }
             'c' => {
-                let text = format!("Forget the failures of {name}? It may then start again where it failed.");
+                let text = format!("Clear the failures of {name}? It may then start again on a node where it failed.");
                 return self.ask(text, Request::Clear { resource: Some(group.id.clone()) });
             }
             'w' => return Answer::Ask(Request::Why { resource: group.id }),

@@ -16,17 +16,22 @@ fn screen() -> Screen {
         chosen: None,
         question: None,
         told: None,
+        is_verbose: false,
         colour: false,
         zone: TimeZone::UTC,
     }
 }
 
 fn shown(screen: &Screen) -> String {
-    let mut terminal = Terminal::new(TestBackend::new(80, 24)).expect("a terminal");
+    shown_on(screen, 80, 24)
+}
+
+fn shown_on(screen: &Screen, width: u16, height: u16) -> String {
+    let mut terminal = Terminal::new(TestBackend::new(width, height)).expect("a terminal");
     terminal.draw(|frame| draw(frame, screen)).expect("drawn");
     let buffer = terminal.backend().buffer();
-    let row = |y| (0..80).map(|x| buffer[(x, y)].symbol()).collect::<String>().trim_end().to_owned();
-    (0..24).map(row).collect::<Vec<_>>().join("\n")
+    let row = |y| (0..width).map(|x| buffer[(x, y)].symbol()).collect::<String>().trim_end().to_owned();
+    (0..height).map(row).collect::<Vec<_>>().join("\n")
 }
 
 #[test]
@@ -43,6 +48,41 @@ fn eighty_columns_without_colour_say_what_matters() {
     assert!(text.ends_with("q quit"), "the keys are cut off\n{text}");
 }
 
+#[test]
+fn resources_are_listed_and_a_wide_terminal_shows_more() {
+    let screen = screen();
+    let (narrow, wide) = (shown(&screen), shown_on(&screen, 160, 24));
+    for resource in &screen.status.as_ref().expect("a status").resources {
+        let has_row =
+            |text: &str, words: &[&str]| text.lines().any(|line| words.iter().all(|word| line.contains(word)));
+        assert!(has_row(&narrow, &[&format!("    {} ", resource.id), "running"]), "{narrow}");
+        assert!(has_row(&wide, &[&resource.id, "running", &resource.agent]), "{wide}");
+    }
+    assert!(wide.lines().any(|line| line.starts_with("Groups and resources") && line.ends_with("Nodes")), "{wide}");
+}
+
+#[test]
+fn protocol_events_are_shown_on_request() {
+    let mut screen = screen();
+    let event = serde_json::json!({
+        "id": 1, "wall_ms": 0, "at_ns": 0, "severity": "info", "name": "node-probed", "subject": "h2", "text": "h2 probed"
+    });
+    screen.events = vec![serde_json::from_value(event).expect("an event")];
+    assert!(!shown(&screen).contains("h2 probed"));
+    screen.press(Key::Letter('v'));
+    assert!(shown(&screen).contains("h2 probed"));
+}
+
+/// Harm: the monitor crashes while its window is being resized.
+#[test]
+fn a_tiny_terminal_is_drawn() {
+    let mut screen = screen();
+    screen.press(Key::Letter('h'));
+    for (width, height) in [1, 10, 80, 120].into_iter().flat_map(|width| (1..12).map(move |height| (width, height))) {
+        shown_on(&screen, width, height);
+    }
+}
+
 /// Harm: a long trouble is cut before the command that ends it.
 #[test]
 fn the_first_sentences_are_shown_whole() {
@@ -54,7 +94,7 @@ fn the_first_sentences_are_shown_whole() {
             .into();
     let text = shown(&screen);
     assert!(text.contains("`hearth clear shop`."), "{text}");
-    assert!(text.contains("Nodes\n") && text.contains("Timeline, newest first"), "{text}");
+    assert!(text.contains("Nodes\n") && text.contains("Important events, newest first"), "{text}");
 }
 
 /// Harm: of an error the half is read that does not say what to do.
@@ -76,7 +116,7 @@ fn an_error_and_the_reason_of_the_chosen_group_are_shown_whole() {
     };
     screen.events = vec![event(1, "info"), event(2, "error")];
     let status = screen.status.as_mut().expect("a status");
-    let mut group = status.groups[0].clone();
+    let mut group = GroupView { state: "blocked".into(), ..status.groups[0].clone() };
     group.reason =
         "it waits for web1, which may still run it and does not answer; if that is off, say so: `hearth node \
                     confirm-off web1`"

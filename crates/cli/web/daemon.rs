@@ -36,13 +36,11 @@ impl Connection {
     /// Nobody answers there; the text is a sentence for people.
     pub(crate) async fn open(socket: &Path) -> Result<Connection, String> {
         let connect = tokio::time::timeout(PATIENCE, UnixStream::connect(socket));
-        let stream = connect.await.map_err(|_| "hearthd accepts no connection on this node".to_owned())?;
+        let stream = connect.await.map_err(|_| "hearthd is not accepting connections on this node".to_owned())?;
         let stream = stream.map_err(|error| match error.kind() {
             ErrorKind::NotFound | ErrorKind::ConnectionRefused => "hearthd is not running on this node".to_owned(),
-            ErrorKind::PermissionDenied => {
-                "hearthd may not be asked by this user, who is not in the group hearth-view".to_owned()
-            }
-            _ => format!("hearthd cannot be asked on this node: {error}"),
+            ErrorKind::PermissionDenied => "permission denied: this user is not in the group hearth-view".to_owned(),
+            _ => format!("cannot connect to hearthd on this node: {error}"),
         })?;
         let (reader, writer) = stream.into_split();
         Ok(Connection { reader: BufReader::new(reader), writer, line: Vec::new() })
@@ -73,11 +71,12 @@ impl Connection {
             _ => return Err("hearthd was stopped or restarted on this node".to_owned()),
         }
         match serde_json::from_slice(&line) {
-            Ok(Reply::Refused { reason, help, .. }) => {
-                Err(format!("hearthd refuses: {reason}{}", help.map(|help| format!("; {help}")).unwrap_or_default()))
-            }
+            Ok(Reply::Refused { reason, help, .. }) => Err(format!(
+                "hearthd refused the request: {reason}{}",
+                help.map(|help| format!("; {help}")).unwrap_or_default()
+            )),
             Ok(reply) => Ok(reply),
-            Err(error) => Err(format!("hearthd gave an answer that cannot be read: {error}")),
+            Err(error) => Err(format!("cannot parse the response of hearthd: {error}")),
         }
     }
 }
@@ -165,7 +164,7 @@ impl Session {
 
     async fn status(&mut self) -> Result<Status, String> {
         let Reply::Status { mut status } = self.request(&Request::Status).await? else {
-            return Err("hearthd answered another question than was asked".to_owned());
+            return Err("hearthd sent an unexpected response".to_owned());
         };
         let run = run_folder(&self.socket).to_owned();
         // Without an answer of theirs the status is what the daemon knows.
@@ -177,7 +176,7 @@ impl Session {
     async fn events(&mut self) -> Result<Vec<TimelineEvent>, String> {
         match self.request(&Request::Timeline { last: Some(EVENTS), subject: None, follow: false }).await? {
             Reply::Timeline { events, .. } => Ok(events),
-            _ => Err("hearthd shows no events".to_owned()),
+            _ => Err("hearthd sent no events".to_owned()),
         }
     }
 
@@ -200,5 +199,5 @@ impl Session {
 }
 
 fn timed_out() -> String {
-    format!("hearthd does not answer within {} s on this node", PATIENCE.as_secs())
+    format!("hearthd did not respond within {} s on this node", PATIENCE.as_secs())
 }

@@ -13,8 +13,12 @@ pub(crate) struct Failover {
     pub(crate) group: String,
     /// Wall time of the first sign, milliseconds since 1970.
     pub(crate) wall_ms: u64,
-    /// What led to it, and where it went.
-    pub(crate) text: String,
+    /// The node to which it went.
+    pub(crate) node: String,
+    /// Why it went there.
+    pub(crate) reason: String,
+    /// True if a node or resource failure led to it.
+    pub(crate) is_fault: bool,
     /// Name and length in milliseconds of each phase that took time, in order.
     pub(crate) phases: Vec<(&'static str, u64)>,
 }
@@ -61,6 +65,9 @@ pub(crate) fn failovers(events: &[TimelineEvent], groups: &[GroupView], served: 
 
 /// What is said only of a group that runs.
 const SIGNS_OF_LIFE: [&str; 4] = ["resource-started", "resource-found", "monitor-failed", "group-unassigned"];
+
+/// Events that drive a group away from a node that is still running.
+const FAULTS: [&str; 5] = ["monitor-failed", "start-failed", "stop-failed", "node-hindered", "carrier-lost"];
 
 /// What shows that a lost node runs nothing.
 const FREES: [&str; 5] = ["node-lost", "node-fenced", "fence-counts", "lease-proven", "watchdog-proven"];
@@ -126,8 +133,16 @@ fn span(
         }
         from = from.max(to);
     }
-    let text = decision.text.replacen(" is to run on ", " went to ", 1);
-    Failover { group: decision.subject.clone(), wall_ms: begin.wall_ms - silent_ms, text, phases }
+    let (node, reason) = destination(decision);
+    let is_fault = death.or(lost.copied()).is_some() || chain.iter().any(|cause| FAULTS.contains(&&*cause.name));
+    Failover { group: decision.subject.clone(), wall_ms: begin.wall_ms - silent_ms, node, reason, is_fault, phases }
+}
+
+/// Returns the node and the reason from the text of an assignment, which has the form `... GROUP ... NODE: REASON`.
+fn destination(assignment: &TimelineEvent) -> (String, String) {
+    let text = assignment.text.split_once(&assignment.subject).map_or(&*assignment.text, |(_, rest)| rest);
+    let (head, reason) = text.split_once(": ").unwrap_or((text, ""));
+    (head.rsplit(' ').next().unwrap_or_default().to_owned(), format!("Reason: {reason}"))
 }
 
 #[cfg(test)]

@@ -42,7 +42,7 @@ impl Fleet {
             name: name.clone(),
             url: url.clone(),
             health: "unknown".into(),
-            summary: "not asked yet".into(),
+            summary: "not queried yet".into(),
         };
         let (sender, members) = watch::channel(clusters.iter().map(unknown).collect());
         for (at, (name, url)) in clusters.into_iter().enumerate() {
@@ -77,8 +77,8 @@ async fn keep(uri: Uri, at: usize, members: watch::Sender<Vec<Member>>) {
     loop {
         let (health, summary) = match tokio::time::timeout(PERIOD, ask(&uri)).await {
             Ok(Ok(status)) => (status.health, status.summary),
-            Ok(Err(error)) => ("unknown".to_owned(), format!("no answer: {}", plain(&error))),
-            Err(_) => ("unknown".to_owned(), format!("no answer within {} s", PERIOD.as_secs())),
+            Ok(Err(error)) => ("unknown".to_owned(), format!("no response: {}", plain(&error))),
+            Err(_) => ("unknown".to_owned(), format!("no response within {} s", PERIOD.as_secs())),
         };
         members.send_if_modified(|members| {
             let member = &mut members[at];
@@ -109,7 +109,7 @@ async fn ask(uri: &Uri) -> io::Result<Status> {
     while let Some(chunk) = response.chunk().await? {
         text.extend_from_slice(&chunk);
         if text.len() > LONGEST {
-            return Err(io::Error::other("the answer never ends"));
+            return Err(io::Error::other("the response is too large"));
         }
     }
     serde_json::from_slice(&text).map_err(io::Error::other)

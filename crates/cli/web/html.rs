@@ -1,5 +1,6 @@
 //! Markup that only this crate can write: text of others is escaped on its only way in.
 
+use crate::page::Tone;
 use std::fmt::{Display, Write as _};
 
 /// A piece of a page being put together.
@@ -17,6 +18,18 @@ impl Html {
     pub(crate) fn text(&mut self, text: impl Display) -> &mut Html {
         escape(&mut self.0, &text.to_string());
         self
+    }
+
+    /// Appends escaped text, and formats the parts between backticks as code.
+    pub(crate) fn prose(&mut self, text: &str) -> &mut Html {
+        let mut rest = text;
+        while let Some((before, (code, after))) =
+            rest.split_once('`').and_then(|(before, tail)| Some((before, tail.split_once('`')?)))
+        {
+            self.text(before).raw("<code>").text(code).raw("</code>");
+            rest = after;
+        }
+        self.text(rest)
     }
 
     /// A number of a drawing.
@@ -37,6 +50,16 @@ impl Html {
 
     pub(crate) fn into_string(self) -> String {
         self.0
+    }
+}
+
+/// Returns the class that page.css has for a tone.
+pub(super) fn class(tone: Tone) -> &'static str {
+    match tone {
+        Tone::Good => "good",
+        Tone::Warn => "warn",
+        Tone::Bad => "bad",
+        Tone::Head | Tone::Dim => "idle",
     }
 }
 
@@ -67,5 +90,12 @@ mod tests {
         let mut html = Html::default();
         html.raw("<p title=\"").text("\"><script>'x'&\u{1b}[2J\u{202e}\n.").raw("\">");
         assert_eq!(html.as_str(), "<p title=\"&quot;&gt;&lt;script&gt;&#39;x&#39;&amp;[2J .\">");
+    }
+
+    #[test]
+    fn a_command_in_backticks_is_escaped_code() {
+        let mut html = Html::default();
+        html.prose("<run> `hearth clear <b>` or `");
+        assert_eq!(html.as_str(), "&lt;run&gt; <code>hearth clear &lt;b&gt;</code> or `");
     }
 }

@@ -10,12 +10,15 @@
 mod body;
 mod clients;
 mod daemon;
+mod exposition;
 mod failover;
 mod fleet;
+mod groups;
+mod history;
 mod html;
 mod live;
-mod map;
 mod metrics;
+mod nodes;
 mod page;
 mod serve;
 
@@ -49,7 +52,7 @@ pub(crate) fn run(socket: &Path, options: WebOptions) -> Result<Exit, Trouble> {
     let served = runtime.and_then(|runtime| runtime.block_on(serve::serve(socket, options)));
     served.map(|()| Exit::Done).map_err(|error| {
         Trouble::new(Exit::Error, format!("cannot serve: {error}"))
-            .help("another program may listen there: --listen ADDRESS:PORT chooses another place")
+            .help("the port may be in use; choose another one with --listen ADDRESS:PORT")
     })
 }
 

@@ -1,26 +1,36 @@
-// Puts each part that changed into its place. What is open stays open, and the focus stays where it was.
+// Replaces each part of the page that has changed. Open details, filters, scroll positions and the focus are preserved.
 const main = document.querySelector("main");
 const link = document.getElementById("link");
 const shown = new Map();
 
-// The server says every 4 s that it lives. A node without power closes no connection: only silence tells.
+// The server sends a beat every 4 s. A node that loses power closes no connection, so only the silence reveals it.
 const SILENT_MS = 13000;
-const AGAIN_MS = 3000;
+const RETRY_MS = 3000;
+
+const partsOf = (root) => [...root.querySelectorAll("header, section")];
 
 function replace(part) {
     const old = document.getElementById(part.id);
-    const open = [...old.querySelectorAll("details[open]")].map((details) => details.id);
-    const focused = old.contains(document.activeElement) && document.activeElement.closest("[id]").id;
     if (part.id === "head") {
-        // A screen reader tells what changes within, not what is new.
+        // A screen reader announces changes within a status element, but not a new element.
         old.className = part.className;
-        old.querySelectorAll(":scope > *").forEach((line, at) => {
-            if (part.children[at] && line.textContent !== part.children[at].textContent) {
-                line.replaceChildren(...part.children[at].cloneNode(true).childNodes);
+        [...old.children].forEach((line, index) => {
+            if (line.textContent !== part.children[index].textContent) {
+                line.replaceChildren(...part.children[index].childNodes);
             }
         });
         return;
     }
+    if (part.id === "timeline") {
+        const list = old.querySelector("ol");
+        const top = list.scrollTop;
+        list.replaceChildren(...part.querySelector("ol").children);
+        filterEvents();
+        list.scrollTop = top;
+        return;
+    }
+    const open = [...old.querySelectorAll("details[open]")].map((details) => details.id);
+    const focused = old.contains(document.activeElement) && document.activeElement.closest("[id]").id;
     old.replaceWith(part);
     open.map((id) => document.getElementById(id)).forEach((details) => details && (details.open = true));
     const again = focused && document.getElementById(focused);
@@ -29,11 +39,25 @@ function replace(part) {
     }
 }
 
+// Hides the events that do not contain the search text. page.css applies the other filters.
+function filterEvents() {
+    const search = document.getElementById("search");
+    if (!search) {
+        return;
+    }
+    const rows = [...document.getElementById("events").children];
+    const wanted = search.value.trim().toLowerCase();
+    const textOf = (row) => row.textContent.replace(row.querySelector(".cause")?.textContent ?? "", "").toLowerCase();
+    rows.forEach((row) => { row.hidden = !textOf(row).includes(wanted); });
+    document.getElementById("no-events").hidden = rows.some((row) => row.offsetParent !== null);
+}
+
 function show({ data }) {
-    const parts = [...new DOMParser().parseFromString(data, "text/html").body.children];
-    const same = parts.map((part) => part.id).join() === [...main.children].map((part) => part.id).join();
+    const body = new DOMParser().parseFromString(data, "text/html").body;
+    const parts = partsOf(body);
+    const same = parts.map((part) => part.id).join() === partsOf(main).map((part) => part.id).join();
     if (!same) {
-        main.replaceChildren(...parts.map((part) => part.cloneNode(true)));
+        main.replaceChildren(...body.cloneNode(true).childNodes);
     }
     for (const part of parts) {
         const markup = part.outerHTML;
@@ -42,24 +66,25 @@ function show({ data }) {
         }
         shown.set(part.id, markup);
     }
-    const ill = [...main.querySelectorAll("#fleet li:not(.good) h3")].map((name) => name.textContent);
-    document.title = [main.querySelector("h1").textContent, ...ill.map((name) => `not ${name}`)].join(", ") + " - Hearth";
+    const unhealthy = [...main.querySelectorAll("#fleet li:not(.good)")]
+        .map((card) => `${card.querySelector("h3").textContent} ${card.querySelector(".state").textContent}`);
+    document.title = [main.querySelector("h1").textContent, ...unhealthy].join(", ") + " - Hearth";
     link.textContent = "";
     main.className = "";
 }
 
 function lose() {
-    link.textContent = "The connection to this node is lost. What you see is old.";
+    link.textContent = "The connection to this node was lost. This page is out of date.";
     main.className = "old";
     document.title = "No connection - Hearth";
 }
 
 let events;
-let patience;
+let timer;
 
 function wait(span, then) {
-    clearTimeout(patience);
-    patience = setTimeout(then, span);
+    clearTimeout(timer);
+    timer = setTimeout(then, span);
 }
 
 function follow() {
@@ -78,10 +103,11 @@ function follow() {
         lose();
         // The browser comes back by itself, but not after a refusal, such as that of a proxy whose server starts anew.
         if (events.readyState === EventSource.CLOSED) {
-            wait(AGAIN_MS, follow);
+            wait(RETRY_MS, follow);
         }
     };
     wait(SILENT_MS, silent);
 }
 
+main.addEventListener("input", filterEvents);
 follow();

@@ -9,6 +9,7 @@ use super::metrics::metrics;
 use super::{WebOptions, page};
 use crate::view::named;
 use hearth_control::Status;
+use hearth_runtime::stop_marker;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{self, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
@@ -16,7 +17,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -39,6 +40,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 struct Site {
+    socket: PathBuf,
     daemon: Daemon,
     names: Vec<String>,
     fleet: Fleet,
@@ -61,6 +63,7 @@ pub(crate) async fn serve(socket: &Path, options: WebOptions) -> io::Result<()> 
     let daemon = Daemon::start(socket.to_owned());
     let site = Arc::new(Site {
         pages: Pages::follow(socket.to_owned(), daemon.clone(), fleet.clone()),
+        socket: socket.to_owned(),
         fleet,
         daemon,
         names: options.name,
@@ -120,12 +123,11 @@ async fn talk(stream: TcpStream, site: &Site, client: &Client, on_loopback: bool
 impl Site {
     async fn answer(&self, request: &Request<Incoming>, on_loopback: bool) -> Response<Answer> {
         if on_loopback && !self.is_own_name(request) {
-            let text =
-                "This name is not one of this server's: start `hearth web` with --name NAME, or ask by address.\n";
+            let text = "Unknown host name. Start `hearth web` with --name NAME, or use the IP address.\n";
             return answer(StatusCode::MISDIRECTED_REQUEST, TEXT, text.to_owned());
         }
         if !matches!(*request.method(), Method::GET | Method::HEAD) {
-            let mut refusal = answer(StatusCode::METHOD_NOT_ALLOWED, TEXT, "This server only shows.\n".to_owned());
+            let mut refusal = answer(StatusCode::METHOD_NOT_ALLOWED, TEXT, "This server is read-only.\n".to_owned());
             refusal.headers_mut().insert(header::ALLOW, HeaderValue::from_static("GET, HEAD"));
             return refusal;
         }
@@ -140,7 +142,7 @@ impl Site {
             "/page.js" => answer(StatusCode::OK, "text/javascript", include_str!("page.js").to_owned()),
             "/metrics" => {
                 let status = self.daemon.status().await;
-                let text = metrics(status.as_deref().map_err(String::as_str));
+                let text = metrics(status.as_deref().ok(), stop_marker::is_stopped(&self.socket));
                 answer(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text)
             }
             "/status.json" => match self.daemon.status().await {
@@ -163,7 +165,11 @@ impl Site {
 
     fn events(&self) -> Response<Answer> {
         let Ok(seat) = self.watchers.clone().try_acquire_owned() else {
-            return answer(StatusCode::SERVICE_UNAVAILABLE, TEXT, format!("{WATCHERS} browsers watch already.\n"));
+            return answer(
+                StatusCode::SERVICE_UNAVAILABLE,
+                TEXT,
+                format!("The limit of {WATCHERS} live pages has been reached.\n"),
+            );
         };
         let (sender, pieces) = mpsc::channel(1);
         let mut pages = self.pages.subscribe();
@@ -194,7 +200,7 @@ impl Site {
     }
 }
 
-const NOT_FOUND: &str = "There are: / (page), /metrics, /health, /owner/GROUP, /status.json\n";
+const NOT_FOUND: &str = "Not found. Available paths: / (page), /metrics, /health, /owner/GROUP, /status.json\n";
 
 fn answer(code: StatusCode, kind: &'static str, text: String) -> Response<Answer> {
     let mut answer = Response::new(Answer::from(text));

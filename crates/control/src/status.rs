@@ -1,6 +1,7 @@
 //! The state of the cluster as one node sees it; `hearth status --json` prints it as it is.
 
 mod attribute;
+mod counters;
 mod group;
 
 use alloc::string::String;
@@ -8,6 +9,7 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 pub use attribute::*;
+pub use counters::*;
 pub use group::GroupHealth;
 
 /// Everything that a status command shows. The first thing to look at is `summary`.
@@ -68,6 +70,9 @@ pub struct Status {
     /// How much of the time each group was served, as this node saw it.
     #[serde(default)]
     pub served: Vec<ServedView>,
+    /// Totals since the daemon started; `None` from an older daemon.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub counters: Option<Counters>,
     /// Virtual servers that the answering machine owns; whoever shows the status asks their directors.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub directors: Vec<crate::BalanceView>,
@@ -207,6 +212,15 @@ pub struct NodeView {
     /// Whether an operator has put it into standby.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub standby: bool,
+    /// Whether its daemon was shut down cleanly and has not rejoined.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub stopped: bool,
+    /// Whether it is in quarantine.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub quarantined: bool,
+    /// Whether it only votes and runs nothing.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub witness: bool,
     /// Whether it is this node.
     pub local: bool,
     /// Milliseconds since it was last heard; none for this node or never.

@@ -1,6 +1,7 @@
 //! The control socket: JSON lines, root and group haclient, bounded in every direction. Group hearth-view only looks.
 
 mod availability;
+mod outage_histograms;
 
 use crate::clock;
 use crate::hidden;
@@ -10,6 +11,7 @@ use hearth_control::{Reply, Request, TimelineEvent};
 use hearth_controller::Input;
 use hearth_types::Timestamp;
 use nix::unistd::{Gid, Group, Uid, User};
+use outage_histograms::OutageHistograms;
 use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
@@ -59,6 +61,8 @@ pub(crate) struct Askers {
     door: Arc<Semaphore>,
     /// How much of the time each group was served.
     served: Arc<Mutex<Availability>>,
+    /// The durations of their outages since this daemon started.
+    outages: Arc<Mutex<OutageHistograms>>,
     /// Something happened that may change that.
     happened: Arc<Notify>,
     /// The socket, and its number in the file system, to be taken away at an orderly end: one that is left says that this
@@ -78,6 +82,7 @@ impl Default for Askers {
             watching: permits(WATCHERS),
             door: permits(AT_THE_DOOR),
             served: Arc::default(),
+            outages: Arc::default(),
             happened: Arc::default(),
             socket: Arc::default(),
         }
@@ -104,6 +109,9 @@ impl Askers {
         fill_in(&mut reply);
         if let Reply::Status { status } = &mut *reply {
             status.served = self.served.lock().unwrap_or_else(PoisonError::into_inner).views(status.wall_ms);
+            if let Some(counters) = &mut status.counters {
+                counters.outages = self.outages.lock().unwrap_or_else(PoisonError::into_inner).views();
+            }
         }
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let sent = waiting.get(&token).is_some_and(|client| client.try_send((reply, more)).is_ok());

@@ -55,6 +55,7 @@ mod shared_disk;
 mod signers;
 pub mod slots;
 mod stalls;
+pub mod stop_marker;
 pub mod storage;
 pub mod supervise;
 mod sys;

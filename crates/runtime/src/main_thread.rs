@@ -218,6 +218,7 @@ impl Main {
             Output::Event(event) => {
                 if event.is_shutdown_of(&self.config.cluster.local) {
                     tell_systemd(&[sd_notify::NotifyState::Stopping]);
+                    crate::stop_marker::set(&self.folders.run);
                 }
                 self.events.write(&event);
                 self.history.append(&event);

@@ -94,13 +94,16 @@ fn note_assigned(alerts: &mut Alerts, cluster: &Cluster, group: &GroupId, to: &N
     let goes_home = record.model.auto_failback == AutoFailback::On && preferred == Some(to);
     let failed = before.as_ref().is_some_and(|(from, _)| has_failed(alerts, record, group, from));
     let planned = before.as_ref().is_some_and(|(from, _)| gives_up(cluster, record, from));
+    let is_failover = alerts.facts.taking.get(group).is_some_and(|taking| taking.is_failover)
+        || failed
+        || before.as_ref().is_some_and(|(from, _)| is_impaired(alerts, record, group, from));
     // What was on its way already still comes from where it failed.
     let from = match alerts.facts.taking.remove(group) {
         Some(taking) => Some(taking.from),
         None => before.map(|(from, _)| from).filter(|_| failed || !(was_asked || goes_home || planned)),
     };
     if let Some(from) = from.filter(|from| from != to) {
-        let taking = Taking { from, to: to.clone(), reason: reason.to_owned() };
+        let taking = Taking { from, to: to.clone(), reason: reason.to_owned(), is_failover };
         alerts.facts.taking.insert(group.clone(), taking);
     }
     alerts.facts.homes.insert(group.clone(), (to.clone(), id));
@@ -111,6 +114,16 @@ fn has_failed(alerts: &Alerts, record: &Record, group: &GroupId, node: &NodeName
     let failed = |id: &ResourceId| facts.failed.contains(&(id.clone(), node.clone()));
     facts.lost.contains(node)
         || record.model.group(group).is_some_and(|spec| spec.resources.iter().any(|member| failed(&member.id)))
+}
+
+/// Returns true if the node has a fault that can drive the group away although the group itself has not failed. A failed
+/// resource of another group counts, because the two may be colocated.
+fn is_impaired(alerts: &Alerts, record: &Record, group: &GroupId, node: &NodeName) -> bool {
+    let is_member = |id: &ResourceId| record.model.resource(id).is_some_and(|(of, _)| of.id == *group);
+    let is_hindered = record.nodes.get(node).is_some_and(|known| {
+        known.unclean.is_some() || known.pings.0 < known.pings.1 || known.unservable.iter().any(is_member)
+    });
+    is_hindered || alerts.facts.failed.iter().any(|(_, on)| on == node)
 }
 
 fn alert_report(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, report: &Report) {
@@ -140,6 +153,7 @@ fn alert_report(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, report: 
         }
     };
     alerts.facts.failed.insert((resource.clone(), node.clone()));
+    alerts.totals.count_failure(resource, action);
     if *node == *cluster.local() && alerts.facts.told.remove(&(resource.clone(), action)) {
         return;
     }
@@ -158,7 +172,10 @@ fn alert_taken(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, resource:
         return;
     }
     let group = group.id.clone();
-    let Some(Taking { from, to, reason }) = alerts.facts.taking.remove(&group) else { return };
+    let Some(Taking { from, to, reason, is_failover }) = alerts.facts.taking.remove(&group) else { return };
+    if is_failover {
+        alerts.totals.count_failover(&group);
+    }
     let text = format!("{group} runs on {to}, taken over from {from}: {reason}.");
     alert_decided(alerts, cluster, now, AlertKind::Takeover { group }, &to, text);
 }

@@ -1,6 +1,7 @@
 //! Alerts on their way: how often one of a series goes out, what others should tell, and what the next one is judged by.
 
 use crate::effects::alert::Alert;
+use crate::effects::totals::Totals;
 use hearth_cib::{MemberState, Record};
 use hearth_types::{AlertId, AssignmentId, GroupId, Incarnation, NodeName, OpAction, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -93,6 +94,9 @@ pub(crate) struct Alerts {
     pub told: BTreeMap<AlertId, Told>,
     pub trials: Vec<Trial>,
     pub facts: Facts,
+    /// Counted whether or not an alert is configured.
+    #[serde(default)]
+    pub totals: Totals,
 }
 
 impl Alerts {
@@ -147,6 +151,9 @@ pub(crate) struct Taking {
     pub from: NodeName,
     pub to: NodeName,
     pub reason: String,
+    /// True if a fault of `from` caused the move, rather than a change of the configuration.
+    #[serde(default)]
+    pub is_failover: bool,
 }
 
 /// What was told, and what the next alert is judged by.

@@ -176,6 +176,9 @@ impl Fencing {
             fx.events.record_cause(now, severity, name, &node, text.clone());
             alert_alone(&mut fx.alerts, cluster, now, AlertKind::Fence { task, done: !bad }, &node, text);
         }
+        if matches!(ended, Ended::Off | Ended::Failed | Ended::AllFailed) {
+            fx.alerts.totals.count_fence(&node, ended == Ended::Off);
+        }
         if ended == Ended::Off && told.level.len() > 1 {
             self.plan_to_switch_on(cluster, &node);
         }

@@ -79,6 +79,7 @@ impl View<'_> {
             attributes: self.resources.attributes().attributes(self.cluster),
             fencing: self.fencing.fencing_view(self.cluster, now),
             maintenance: maintenance_views(self.cluster),
+            counters: Some(self.fx.alerts.totals.view()),
             groups,
             ..Status::default()
         };

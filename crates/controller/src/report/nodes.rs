@@ -61,6 +61,9 @@ impl View<'_> {
         let reason = known.and_then(|node| node.unclean.as_ref()).map(|unclean| unclean.reason.clone());
         let local = *name == *self.cluster.local();
         let standby = record.is_some_and(|record| record.overrides.standby.contains_key(name));
+        let stopped = known.is_some_and(|node| node.member == MemberState::Left);
+        let quarantined = self.dc.flaps().quarantine_reason(self.cluster, name).is_some();
+        let witness = self.cluster.config().resources.is_witness(name);
         // What was so when it was last heard may be over.
         let current = record.filter(|_| !is_silent(self.cluster, name));
         let (unservable, lacks) = current.map_or_else(Default::default, |record| unable(record, name));
@@ -79,6 +82,9 @@ impl View<'_> {
                 online: admitted && self.lease.confirmed() && !self.cluster.cannot_write(),
                 unclean,
                 standby,
+                stopped,
+                quarantined,
+                witness,
                 local,
                 heard_ms: None,
                 links: media_views(self.cluster),
@@ -92,7 +98,9 @@ impl View<'_> {
                     .or_else(|| part(self.cluster, name)),
             };
         }
-        let Some(peer) = self.cluster.members().peer(name) else { return stranger(name) };
+        let Some(peer) = self.cluster.members().peer(name) else {
+            return NodeView { stopped, witness, ..stranger(name) };
+        };
         let claimed = peer.last_heartbeat.as_ref();
         let state = match peer.liveness {
             Liveness::NeverSeen => "never-seen",
@@ -116,6 +124,9 @@ impl View<'_> {
             online: peer.is_alive() && admitted && !self.cluster.says_it_cannot_write(name),
             unclean,
             standby,
+            stopped,
+            quarantined,
+            witness,
             local,
             heard_ms: heard.then(|| now.since(peer.last_heard_at).as_millis() as u64),
             links: peer_links(self.cluster, name),
@@ -155,6 +166,9 @@ fn stranger(name: &NodeName) -> NodeView {
         online: false,
         unclean: false,
         standby: false,
+        stopped: false,
+        quarantined: false,
+        witness: false,
         local: false,
         heard_ms: None,
         links: Vec::new(),

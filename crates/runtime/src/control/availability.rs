@@ -62,6 +62,8 @@ impl Askers {
                         continue;
                     }
                     let is_due = served.look(&status) || is_due;
+                    let mut outages = self.outages.lock().unwrap_or_else(PoisonError::into_inner);
+                    outages.observe(&status.groups, &served.views(status.wall_ms), status.wall_ms);
                     (is_due.then(|| served.text(clock::wall_ms(clock::now()))), served.tell(&status))
                 };
                 for request in told {

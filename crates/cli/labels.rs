@@ -1,0 +1,148 @@
+//! The labels and tones that `hearth web` and `hearth monitor` give to states and events.
+
+use crate::page::Tone;
+use crate::planned::{is_in_maintenance, is_planned_degradation};
+use hearth_control::{FailureView, GroupHealth, GroupView, LinkView, NodeView, ResourceView, Status, TimelineEvent};
+
+/// A state in words, and how serious it is. [`Tone::Dim`] marks a state that is intended or that follows from another one.
+pub(crate) type Label = (Tone, String);
+
+/// Informational events that change where services run, or that record an operator's command.
+const MILESTONES: [&str; 17] = [
+    "group-assigned",
+    "group-unassigned",
+    "group-limited",
+    "node-admitted",
+    "node-left",
+    "node-is-off",
+    "ordered",
+    "node-standby",
+    "node-online",
+    "resource-disabled",
+    "resource-enabled",
+    "restart-requested",
+    "move-requested",
+    "failback-requested",
+    "failures-cleared",
+    "maintenance-ended",
+    "resources-changed",
+];
+
+/// Warnings that are only intermediate steps of the protocol.
+const PROTOCOL_STEPS: [&str; 6] =
+    ["node-late", "node-late-ended", "permit", "fence-counts", "lease-proven", "wire-answered"];
+
+/// Returns true if the event belongs on the short timeline.
+pub(crate) fn is_important(event: &TimelineEvent) -> bool {
+    match event.severity.as_str() {
+        "error" => true,
+        "warning" => !PROTOCOL_STEPS.contains(&event.name.as_str()),
+        _ => MILESTONES.contains(&event.name.as_str()),
+    }
+}
+
+/// Returns the text of an event, prefixed with its subject unless the text names it.
+pub(crate) fn event_text(event: &TimelineEvent) -> String {
+    let is_named = matches!(&*event.subject, "" | "record") || event.text.contains(&event.subject);
+    if is_named { event.text.clone() } else { format!("{}: {}", event.subject, event.text) }
+}
+
+/// Returns the headline for the whole cluster.
+pub(crate) fn cluster_label(status: &Status) -> (Tone, &'static str) {
+    match status.health.as_str() {
+        "ok" => (Tone::Good, "Healthy"),
+        _ if is_planned_degradation(status) => (Tone::Warn, "Planned work"),
+        "degraded" => (Tone::Warn, "Degraded"),
+        _ => (Tone::Bad, "Failed"),
+    }
+}
+
+/// Returns a label such as `running on web1`.
+pub(crate) fn group_label(status: &Status, group: &GroupView) -> Label {
+    let on_node = group.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
+    let is_partial = || members(status, group).any(|it| it.state != "started");
+    let (tone, text) = match (group.health, group.state.as_str()) {
+        (Some(GroupHealth::Disabled), _) => (Tone::Dim, "disabled".to_owned()),
+        (Some(GroupHealth::Spare), _) => (Tone::Dim, "not needed".to_owned()),
+        (_, "started") if is_partial() => (Tone::Warn, format!("partly running{on_node}")),
+        (_, "started") => (Tone::Good, format!("running{on_node}")),
+        (_, state @ ("starting" | "stopping")) => (Tone::Warn, format!("{state}{on_node}")),
+        (Some(GroupHealth::Changing), _) => (Tone::Warn, "waiting to start".to_owned()),
+        (_, "stopped") => (Tone::Bad, "not running".to_owned()),
+        (_, state) => (Tone::Bad, format!("{state}{on_node}")),
+    };
+    match group.health {
+        _ if is_in_maintenance(status, group) => (Tone::Warn, text + ", in maintenance"),
+        Some(GroupHealth::Unmanaged) => (Tone::Warn, text + ", unmanaged"),
+        _ => (tone, text),
+    }
+}
+
+/// Returns the resources of a group in start order.
+pub(crate) fn members<'a>(status: &'a Status, group: &'a GroupView) -> impl Iterator<Item = &'a ResourceView> {
+    status.resources.iter().filter(|resource| resource.group == group.id)
+}
+
+/// Returns the recorded failures of a resource, newest first.
+pub(crate) fn failures<'a>(status: &'a Status, resource: &'a ResourceView) -> impl Iterator<Item = &'a FailureView> {
+    status.failures.iter().filter(|failure| failure.resource == resource.id)
+}
+
+/// Returns the state of a resource. Of the stopped members of a group, only one that has failed stands out.
+pub(crate) fn resource_label(status: &Status, resource: &ResourceView) -> Label {
+    let (tone, text) = match resource.state.as_str() {
+        "started" => (Tone::Good, "running"),
+        "stopped" if resource.disabled => (Tone::Dim, "disabled"),
+        "stopped" if failures(status, resource).next().is_some() => (Tone::Bad, "failed"),
+        "stopped" => (Tone::Dim, "stopped"),
+        state @ ("starting" | "stopping" | "unknown") => (Tone::Warn, state),
+        state => (Tone::Bad, state),
+    };
+    (tone, text.to_owned())
+}
+
+/// Returns a text such as `start failed on web1 (2 times): no such file`.
+pub(crate) fn failure_text(failure: &FailureView) -> String {
+    let times = if failure.count > 1 { format!(" ({} times)", failure.count) } else { String::new() };
+    format!("{} failed on {}{times}: {}", failure.action, failure.node, failure.message)
+}
+
+/// Returns a label such as `online` or `in standby`.
+pub(crate) fn node_label(status: &Status, node: &NodeView) -> Label {
+    let (tone, text) = match node.state.as_str() {
+        _ if node.unclean => (Tone::Bad, "unclean, may still be running resources"),
+        "leaving" if !node.stopped => (Tone::Warn, "shutting down"),
+        _ if node.online && node.quarantined => (Tone::Warn, "in quarantine"),
+        _ if node.online && node.standby => (Tone::Warn, "in standby"),
+        _ if node.online => (Tone::Good, "online"),
+        "init" | "up" | "active" => (Tone::Warn, "not a member"),
+        _ if node.stopped => (Tone::Dim, "shut down"),
+        "never-seen" => (Tone::Bad, "not seen yet"),
+        "one-way" => (Tone::Bad, "not receiving our heartbeats"),
+        _ => (Tone::Bad, "offline"),
+    };
+    match status.maintenance.iter().any(|it| it.of == node.name) {
+        true => (if tone == Tone::Good { Tone::Warn } else { tone }, format!("{text}, in maintenance")),
+        false => (tone, text.to_owned()),
+    }
+}
+
+/// Returns the state of a heartbeat path to a node, such as `up, 0.2 ms`.
+pub(crate) fn link_label(node: &NodeView, link: &LinkView) -> Label {
+    let is_up = link.state == "up";
+    let mut text = if is_up { "up" } else { "down" }.to_owned();
+    if let Some(round_trip_us) = link.rtt_us.filter(|_| is_up) {
+        text += &format!(", {:.1} ms", round_trip_us as f64 / 1e3);
+    }
+    if is_up && link.loss_permille > 0 {
+        text += &format!(", {:.1} % loss", f64::from(link.loss_permille) / 10.0);
+    }
+    if let Some(error) = &link.trouble {
+        text += &format!(", {error}");
+    }
+    match (is_up, node.stopped) {
+        (true, _) => (Tone::Good, text),
+        (false, true) => (Tone::Dim, text),
+        (false, false) => (Tone::Bad, text),
+    }
+}

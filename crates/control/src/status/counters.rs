@@ -1,0 +1,76 @@
+//! Totals since the start of the daemon, for Prometheus. They never decrease while the daemon is running.
+
+use alloc::string::String;
+use alloc::vec::Vec;
+use serde::{Deserialize, Serialize};
+
+/// Inclusive upper bounds of the buckets of an [`OutageHistogram`], in milliseconds.
+pub const OUTAGE_BUCKETS_MS: [u64; 9] = [100, 500, 1_000, 3_000, 10_000, 30_000, 60_000, 300_000, 3_600_000];
+
+/// All totals. A subject whose total is zero is omitted.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Counters {
+    /// Completed failovers in the whole cluster.
+    pub failovers: Vec<FailoverCount>,
+    /// Failed resource operations in the whole cluster.
+    pub failures: Vec<FailureCount>,
+    /// Fence attempts that this node has made.
+    pub fences: Vec<FenceCount>,
+    /// Outages that have ended.
+    pub outages: Vec<OutageHistogram>,
+}
+
+/// The number of times that a group was started on another node because of a fault.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct FailoverCount {
+    /// The id of the group.
+    pub group: String,
+    /// The total.
+    pub count: u64,
+}
+
+/// The number of times that an operation of a resource failed, on any node.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct FailureCount {
+    /// The id of the resource.
+    pub resource: String,
+    /// The operation, such as `start`.
+    pub action: String,
+    /// The total.
+    pub count: u64,
+}
+
+/// The results of the attempts to fence one node.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct FenceCount {
+    /// The target.
+    pub node: String,
+    /// Attempts after which the node was confirmed to be off.
+    pub succeeded: u64,
+    /// Attempts in which a device failed.
+    pub failed: u64,
+}
+
+/// The durations of the outages of one group.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct OutageHistogram {
+    /// The id of the group.
+    pub group: String,
+    /// Cumulative counts, one for each bound of [`OUTAGE_BUCKETS_MS`].
+    pub buckets: [u64; OUTAGE_BUCKETS_MS.len()],
+    /// The number of outages.
+    pub count: u64,
+    /// Their total duration.
+    pub sum_ms: u64,
+}
+
+impl OutageHistogram {
+    /// Adds one outage.
+    pub fn observe(&mut self, took_ms: u64) {
+        for (bucket, bound_ms) in self.buckets.iter_mut().zip(OUTAGE_BUCKETS_MS) {
+            *bucket += u64::from(took_ms <= bound_ms);
+        }
+        self.count += 1;
+        self.sum_ms = self.sum_ms.saturating_add(took_ms);
+    }
+}

@@ -1,0 +1,22 @@
+//! A file that tells `hearth web` that the daemon was stopped on request, so that monitoring can stay silent.
+//!
+//! It is in the run directory, which a reboot empties: a daemon that does not come back after a reboot counts as down.
+
+use std::path::Path;
+
+const FILE: &str = "stopped";
+
+/// Records that a shutdown was requested. If that fails, the only effect is an alert.
+pub(crate) fn set(run: &Path) {
+    let _ = std::fs::write(run.join(FILE), "");
+}
+
+/// Removes the marker. A daemon calls this before it reads its configuration, so that a failed start counts as down.
+pub fn clear(run: &Path) {
+    let _ = std::fs::remove_file(run.join(FILE));
+}
+
+/// Returns true if the daemon with this control socket has completed a requested shutdown, which removes the socket.
+pub fn is_stopped(socket: &Path) -> bool {
+    socket.with_file_name(FILE).exists() && !socket.exists()
+}
