@@ -1,159 +1,264 @@
-/* The cluster inside of Cockpit, with orders. Everything is done by `hearth` as the user who is logged in, so that the
- * timeline names who gave an order. Members of haclient may order, members of hearth-view may look. */
+/* The Cockpit page. It runs `hearth` as the user who is logged in, so that the timeline names the author of each command.
+ * Members of haclient may run commands, and members of hearth-view may only look. */
 "use strict";
+
+const EVENTS = 20;
+const RETRY_MS = 2000;
+/* Button styles: the command interrupts a service, or cannot be undone. */
+const DISRUPTIVE = "disruptive";
+const DESTRUCTIVE = "destructive";
 
 const byId = (id) => document.getElementById(id);
 
-/* An element with text, or with other elements: what the cluster says never becomes markup. */
+/* Creates an element. Strings become text nodes, so nothing that the cluster reports can become markup. */
 function make(name, className, ...children) {
     const element = document.createElement(name);
     element.className = className;
-    element.append(...children.filter((child) => child !== null && child !== undefined));
+    element.append(...children.filter(Boolean));
     return element;
 }
 
-function hearth(...words) {
-    return cockpit.spawn(["hearth", ...words], { err: "message", environ: ["LC_ALL=C.UTF-8"] });
+function hearth(...args) {
+    return cockpit.spawn(["hearth", ...args], { err: "message", environ: ["LC_ALL=C.UTF-8"] });
 }
 
-/* Gives each whole line of its output, for as long as it runs. */
-function lines(words, each) {
-    let text = "";
-    return hearth(...words).stream((piece) => {
-        const whole = (text + piece).split("\n");
-        text = whole.pop();
-        whole.forEach(each);
+/* Calls `onLine` for each complete line of output until the command exits. */
+function streamLines(args, onLine) {
+    let rest = "";
+    return hearth(...args).stream((chunk) => {
+        const lines = (rest + chunk).split("\n");
+        rest = lines.pop();
+        lines.forEach(onLine);
     });
 }
 
-/* Says what will happen, and does it after a yes. */
-function ask(question, words) {
+function report(tone, text) {
+    byId("result").className = tone;
+    byId("result").textContent = text;
+}
+
+/* Describes the effect of a command, and runs it after confirmation. */
+function confirmAndRun({ label, question, risk, args }) {
     byId("question-text").textContent = question;
+    byId("yes").textContent = label;
+    byId("yes").className = risk ? DESTRUCTIVE : "";
     const dialog = byId("question");
     dialog.returnValue = "no";
     dialog.onclose = () => {
-        focusOn(placeOf(words));
+        restoreFocus(focusKey(args));
         if (dialog.returnValue !== "yes") {
             return;
         }
-        byId("told").textContent = "Under way ...";
-        hearth(...words)
-            .then((said) => { byId("told").textContent = said; })
-            .catch((error) => { byId("told").textContent = error.message; });
+        report("idle", "In progress ...");
+        hearth(...args)
+            .then((output) => report("good", output))
+            .catch((error) => report("bad", error.message));
     };
     dialog.showModal();
 }
 
-function order(text, ...words) {
-    const button = make("button", "", text.label);
-    button.type = "button";
-    button.dataset.place = placeOf(words);
-    button.addEventListener("click", () => ask(text.question, words));
-    return button;
+function button(command, isEnabled = true) {
+    const element = make("button", command.risk ?? "", command.label);
+    element.type = "button";
+    element.disabled = !isEnabled;
+    element.dataset.key = focusKey(command.args);
+    element.addEventListener("click", () => confirmAndRun(command));
+    return element;
 }
 
-/* Buttons are made anew with each change, some for the way back; who works by keyboard stays where they were. */
-function placeOf(words) {
-    return words.join(" ").replace(/^(standby|takeover)/, "move").replace(/^maintenance o(n|ff)/, "maintenance");
+/* Buttons are recreated on each change. A command and its opposite share a key, so that the keyboard focus stays in place. */
+function focusKey(args) {
+    return args.join(" ").replace(/^(standby|takeover)/, "move").replace(/^maintenance o(n|ff)/, "maintenance")
+        .replace(/^node (standby|online)/, "service").replace(/^resource (start|stop)/, "run");
 }
 
-function focusOn(place) {
-    [...document.querySelectorAll("button")].find((button) => place && button.dataset.place === place)?.focus();
+function restoreFocus(key) {
+    [...document.querySelectorAll("button:enabled")].find((element) => key && element.dataset.key === key)?.focus();
 }
 
-function rests(status, name) {
-    return status.maintenance.some((one) => one.of === name);
+function isInMaintenance(status, ...names) {
+    return status.maintenance.some((entry) => names.includes(entry.of));
 }
 
-/* `name` is all, a group or a node. */
-function maintenance(status, name) {
-    const [what, of, words] = name === "all" ? ["everything", " of everything", []] : [name, "", ["--", name]];
-    return rests(status, name)
-        ? order({ label: `End maintenance${of}`, question: `End the maintenance of ${what}? What should run and does not is started.` },
-            "maintenance", "off", ...words)
-        : order({
-            label: `Begin maintenance${of}`,
-            question: `Begin maintenance of ${what}? What runs keeps running, but nothing is monitored, restarted or moved until you end it.`,
-        }, "maintenance", "on", ...words);
+/* `name` is "all", a group or a node. */
+function maintenanceButton(status, name, title) {
+    const [scope, args] = name === "all" ? ["cluster maintenance", []] : ["maintenance", ["--", name]];
+    return button(isInMaintenance(status, name) ? {
+        label: `End ${scope}`,
+        question: `End the maintenance of ${title}? Resources that should be running will be started.`,
+        args: ["maintenance", "off", ...args],
+    } : {
+        label: `Begin ${scope}`,
+        question: `Put ${title} into maintenance? Services keep running, but nothing will be monitored, restarted or failed over until you end it.`,
+        args: ["maintenance", "on", ...args],
+    });
 }
 
-function group(status, one) {
-    const here = one.node === status.local;
-    const place = (one.node ? ` on ${one.node}` : "") + (rests(status, one.id) ? ", in maintenance" : "");
-    const card = make("li", one.state === "started" ? "good" : "bad",
-        make("h3", "", one.id), make("p", "state", one.state + place), make("p", "", one.reason));
-    const pause = "It is down while it stops and starts.";
-    card.append(here
-        ? order({ label: "Give away", question: `Move ${one.id} away from ${status.local}? ${pause}` }, "standby", "--", one.id)
-        : order({ label: `Take to ${status.local}`, question: `Move ${one.id} to ${status.local}? ${pause}` }, "takeover", "--", one.id));
-    if (status.failures.some((failure) => one.resources.includes(failure.resource))) {
-        card.append(order({
-            label: "Clear failures",
-            question: `Forget the failures of ${one.id}? It may then start again where it failed.`,
-        }, "clear", "--", one.id));
+/* Returns the tone and the text for the state of a resource. Like the next two functions, it follows `hearth web`. */
+function resourceLabel(status, resource) {
+    if (resource.state !== "stopped") {
+        const tone = ["starting", "stopping", "unknown"].includes(resource.state) ? "warn" : "bad";
+        return resource.state === "started" ? ["good", "running"] : [tone, resource.state];
     }
-    card.append(maintenance(status, one.id));
-    return card;
+    if (resource.disabled) {
+        return ["idle", "disabled"];
+    }
+    return status.failures.some((failure) => failure.resource === resource.id) ? ["bad", "failed"] : ["idle", "stopped"];
 }
 
-function node(status, one) {
-    /* Of two, nobody can write down that the other one is unclean: what it ran waits all the same. */
-    const isWaitedFor = !one.online && (one.unclean || status.resources.some((it) => it.may_be_active.includes(one.name)));
-    const tone = one.online ? "good" : one.unclean ? "bad" : "warn";
-    const links = one.links.map((link) => make("li", link.state === "up" ? "good" : "bad",
-        `${link.name}: ${link.state}${link.rtt_us === null ? "" : `, ${(link.rtt_us / 1000).toFixed(1)} ms`}`));
-    const state = (one.online ? "online" : one.state) + (rests(status, one.name) ? ", in maintenance" : "");
-    return make("li", tone, make("h3", "", one.name), make("p", "state", state),
-        one.reason ? make("p", "", one.reason) : null, make("ul", "links", ...links), maintenance(status, one.name),
-        !isWaitedFor ? null : order({
-            label: "Confirm that it is off",
-            question: `Is ${one.name} really switched off? Its groups start elsewhere at once. If it still runs, shared disks are destroyed and addresses answer twice.`,
-        }, "node", "confirm-off", "--yes", "--", one.name),
-        order({
-            label: "Remove from the cluster",
-            question: `Remove ${one.name}? Its groups move away, hearthd stops there, and the other nodes forget it.`,
-        }, "node", "remove", "--", one.name));
+function groupLabel(group, members) {
+    const where = group.node ? ` on ${group.node}` : "";
+    if (["disabled", "spare"].includes(group.health)) {
+        return ["idle", group.health === "spare" ? "not needed" : "disabled"];
+    }
+    if (group.state === "started") {
+        return members.every((it) => it.state === "started") ? ["good", `running${where}`] : ["warn", `partly running${where}`];
+    }
+    return [group.health === "changing" ? "warn" : "bad", group.state === "stopped" ? "not running" : group.state + where];
+}
+
+function nodeLabel(node) {
+    if (node.unclean) {
+        return ["bad", "unclean, may still be running resources"];
+    }
+    if (!node.online) {
+        return node.stopped ? ["idle", "shut down"] : ["bad", node.state === "dead" ? "offline" : "not a member"];
+    }
+    return node.quarantined ? ["warn", "in quarantine"] : node.standby ? ["warn", "in standby"] : ["good", "online"];
+}
+
+function card(title, [tone, state], isPaused, ...content) {
+    return make("li", isPaused && tone === "good" ? "warn" : tone,
+        make("div", "title", make("h3", "", title), make("p", "state", state + (isPaused ? ", in maintenance" : ""))), ...content);
+}
+
+/* `later` are the resources after this one in its group, which depend on it. */
+function resourceRow(status, resource, later, { canStart, isLocked }) {
+    const { id } = resource;
+    const [tone, state] = resourceLabel(status, resource);
+    const dependents = [...later.map((it) => it.id), "any resource that depends on it"].join(", ").replace(/, (?=any )/, " and ");
+    const clone = /:\d+$/.test(id) && !id.includes("::") ? " This applies to every instance of its clone." : "";
+    const args = (action) => ["resource", action, "--", id];
+    const actions = make("span", "actions",
+        button({ label: "Start", question: `Start ${id}?${clone}`, args: args("start") }, !isLocked && canStart),
+        button({
+            label: "Restart", risk: DISRUPTIVE, args: args("restart"),
+            question: `Restart ${id}? This also restarts ${dependents}, and interrupts their clients.${clone}`,
+        }, !isLocked && resource.state === "started"),
+        button({
+            label: "Stop", risk: DISRUPTIVE, args: args("stop"),
+            question: `Stop ${id}? This also stops ${dependents}. It will stay stopped, even after a reboot, until you start it.${clone}`,
+        }, !isLocked && !resource.disabled));
+    [...actions.children].forEach((it) => it.setAttribute("aria-label", `${it.textContent} ${id}`));
+    return make("li", tone, make("span", "", id), make("span", "state", state), actions);
+}
+
+function groupCard(status, group) {
+    const title = group.name ?? group.id;
+    const members = status.resources.filter((resource) => resource.group === group.id);
+    // The daemon refuses these commands during maintenance.
+    const isLocked = isInMaintenance(status, "all", group.id, group.node);
+    // The members after the first disabled one are waiting for it.
+    const firstDisabled = group.health === "spare" ? null : members.find((resource) => resource.disabled);
+    const rows = members.map((resource, index) =>
+        resourceRow(status, resource, members.slice(index + 1), { canStart: resource === firstDisabled, isLocked }));
+    const [label, where, command] = group.node === status.local
+        ? ["Move away", `away from ${status.local}`, "standby"]
+        : [`Move to ${status.local}`, `to ${status.local}`, "takeover"];
+    const hasFailures = status.failures.some((failure) => group.resources.includes(failure.resource));
+    return card(title, groupLabel(group, members), isLocked,
+        group.state !== "started" && make("p", "", group.reason),
+        make("ol", "rows resources", ...rows),
+        make("div", "actions",
+            button({
+                label, risk: DISRUPTIVE, args: [command, "--", group.id],
+                question: `Move ${title} ${where}? It will be down until it has started on the new node.`,
+            }),
+            maintenanceButton(status, group.id, title),
+            hasFailures && button({
+                label: "Clear failures", args: ["clear", "--", group.id],
+                question: `Clear the failures of ${title}? It may then start again on a node where it failed.`,
+            })));
+}
+
+function nodeCard(status, node) {
+    const { name } = node;
+    // In a pair, no majority is left to mark the peer as unclean, but its resources are blocked all the same.
+    const isAwaited = !node.online && (node.unclean || status.resources.some((it) => it.may_be_active.includes(name)));
+    const links = node.links.map((link) => {
+        const delay = link.rtt_us === null ? "" : `, ${(link.rtt_us / 1000).toFixed(1)} ms`;
+        const [tone, state] = link.state === "up" ? ["good", `up${delay}`] : [node.stopped ? "idle" : "bad", "down"];
+        return make("li", tone, make("span", "", link.name), make("span", "state", state));
+    });
+    return card(name, nodeLabel(node), isInMaintenance(status, name),
+        node.reason && make("p", "", node.reason),
+        make("ul", "rows note", ...links),
+        make("div", "actions",
+            !node.witness && button(node.standby ? {
+                label: "End standby", args: ["node", "online", "--", name],
+                question: `End the standby of ${name}? Groups that prefer it may fail back, which interrupts them briefly.`,
+            } : {
+                label: "Put in standby", risk: DISRUPTIVE, args: ["node", "standby", "--", name],
+                question: `Put ${name} in standby? Its groups will move away, and it will run nothing until you end the standby, even if the other nodes fail.`,
+            }),
+            maintenanceButton(status, name, name),
+            isAwaited && button({
+                label: "Confirm power-off", risk: DESTRUCTIVE, args: ["node", "confirm-off", "--yes", "--", name],
+                question: `Is ${name} really powered off? Its groups will start on another node at once. If it is still running, shared disks will be corrupted and two nodes will use the same addresses.`,
+            }),
+            button({
+                label: "Remove node", risk: DESTRUCTIVE, args: ["node", "remove", "--", name],
+                question: `Remove ${name} from the cluster? Its groups will move away, hearthd will stop there, and it will be deleted from ha.cf on the other nodes.`,
+            })));
+}
+
+function header(tone, headline, text, note) {
+    const summary = make("p", "summary", text);
+    summary.setAttribute("role", "status");
+    return make("header", tone, make("h1", "", headline), summary, note && make("p", "note", note));
 }
 
 function show(status) {
-    const [tone, word] = { ok: ["ok", "All is well"], degraded: ["degraded", "Degraded"] }[status.health] || ["failed", "Failed"];
-    const summary = make("p", "summary", status.summary);
-    summary.setAttribute("role", "status");
-    const notes = status.failures.map((it) => `${it.resource} failed to ${it.action} on ${it.node}: ${it.message}`).concat(status.notes);
-    const home = order({
-        label: "Move everything home",
-        question: "Move every group to the node that it prefers? Those that move are down while they stop and start.",
-    }, "failback");
-    const focused = document.activeElement?.dataset.place;
+    const [tone, headline] = { ok: ["good", "Healthy"], degraded: ["warn", "Degraded"] }[status.health] ?? ["bad", "Failed"];
+    const notes = [
+        ...status.failures.map((it) => make("li", "bad", `${it.resource}: ${it.action} failed on ${it.node}: ${it.message}`)),
+        ...status.notes.map((note) => make("li", "warn", note)),
+    ];
+    const attention = make("ul", "panel", ...notes);
+    attention.id = "attention";
+    const failBack = button({
+        label: "Fail back", risk: DISRUPTIVE, args: ["failback"],
+        question: "Fail back all groups to their preferred nodes? Each group that moves will be down until it has restarted.",
+    });
+    const focused = document.activeElement?.dataset.key;
     byId("main").replaceChildren(
-        make("header", tone, make("h1", "", word), summary, make("p", "", status.protection)),
-        ...(notes.length ? [make("h2", "", "To look at"), make("ul", "", ...notes.map((note) => make("li", "", note)))] : []),
-        make("h2", "", "Groups"), make("ul", "cards", ...status.groups.map((one) => group(status, one))), home,
-        maintenance(status, "all"),
-        make("h2", "", "Nodes"), make("ul", "cards", ...status.nodes.map((one) => node(status, one))));
-    focusOn(focused);
+        header(tone, headline, status.summary, status.protection),
+        ...(notes.length ? [make("h2", "", "Needs attention"), attention] : []),
+        make("h2", "", "Groups"), make("ul", "cards", ...status.groups.map((group) => groupCard(status, group))),
+        make("div", "actions", failBack, maintenanceButton(status, "all", "the whole cluster")),
+        make("h2", "", "Nodes"), make("ul", "cards", ...status.nodes.map((node) => nodeCard(status, node))));
+    restoreFocus(focused);
 }
 
-/* One line of JSON for each change, for as long as the page is open. */
-function watch() {
-    lines(["status", "--watch", "--json"], (line) => show(JSON.parse(line)))
-        .catch((error) => {
-            byId("main").replaceChildren(make("header", "failed", make("h1", "", "No answer"), make("p", "summary", error.message)));
-        })
-        .finally(() => setTimeout(watch, 2000));
+/* Shows each change of the status for as long as the page is open. */
+function watchStatus() {
+    streamLines(["status", "--watch", "--json"], (line) => show(JSON.parse(line)))
+        .catch((error) => byId("main").replaceChildren(header("bad", "No status", error.message)))
+        .finally(() => setTimeout(watchStatus, RETRY_MS));
 }
 
-/* The newest events first, orders with who gave them. */
-const EVENTS = 20;
-function follow() {
+/* Shows the newest events first. */
+function followTimeline() {
     const list = byId("events");
     list.replaceChildren();
-    lines(["timeline", "--follow", "--json", "--last", String(EVENTS)], (line) => {
+    streamLines(["timeline", "--follow", "--json", "--last", String(EVENTS)], (line) => {
         const event = JSON.parse(line);
-        const tone = { warning: "warn", error: "bad" }[event.severity] || "";
-        list.prepend(make("li", tone, make("time", "", new Date(event.wall_ms).toLocaleString()), make("span", "", event.text)));
+        const tone = { warning: "warn", error: "bad" }[event.severity] ?? "info";
+        const isNamed = event.subject === "record" || event.text.includes(event.subject);
+        list.prepend(make("li", tone, make("time", "", new Date(event.wall_ms).toLocaleString()),
+            make("span", "", isNamed ? event.text : `${event.subject}: ${event.text}`)));
         [...list.children].slice(EVENTS).forEach((old) => old.remove());
-    }).catch(() => {}).finally(() => setTimeout(follow, 2000));
+    }).catch(() => {}).finally(() => setTimeout(followTimeline, RETRY_MS));
 }
 
 byId("add").addEventListener("submit", (event) => {
@@ -161,8 +266,11 @@ byId("add").addEventListener("submit", (event) => {
     const name = byId("name").value.trim();
     const addresses = byId("ucast").value.split(/[\s,]+/).filter(Boolean).flatMap((address) => ["--ucast", address]);
     if (name) {
-        ask(`Add ${name} to ha.cf of every node? It is a member once it has the same files and hearthd runs there.`, ["node", "add", ...addresses, "--", name]);
+        confirmAndRun({
+            label: "Add node", args: ["node", "add", ...addresses, "--", name],
+            question: `Add ${name} to ha.cf on every node? It will join once it has the same files and hearthd is running there.`,
+        });
     }
 });
 
-cockpit.transport.wait(() => { watch(); follow(); });
+cockpit.transport.wait(() => { watchStatus(); followTimeline(); });

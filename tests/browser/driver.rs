@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -72,6 +73,23 @@ impl Browser {
             "Input.dispatchKeyEvent",
             &json!({"type": "keyUp", "key": key["key"], "windowsVirtualKeyCode": code}),
         );
+    }
+
+    /// Types into the element that has the focus.
+    pub fn type_text(&self, text: &str) {
+        self.command("Input.insertText", &json!({"text": text}));
+    }
+
+    /// Saves the window as target/tmp/screenshots/NAME.png.
+    pub fn screenshot(&self, name: &str) {
+        let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("screenshots");
+        std::fs::create_dir_all(&directory).expect("a directory");
+        let image = self.ask("/goog/cdp/execute", &json!({"cmd": "Page.captureScreenshot", "params": {}}));
+        let file = File::create(directory.join(name).with_extension("png")).expect("a file");
+        let mut decoder = Command::new("base64").arg("-d").stdin(Stdio::piped()).stdout(file).spawn().expect("base64");
+        let data = image["data"].as_str().expect("an image");
+        decoder.stdin.take().expect("a pipe").write_all(data.as_bytes()).expect("base64 reads its input");
+        assert!(decoder.wait().expect("base64 exits").success());
     }
 
     fn command(&self, name: &str, parameters: &Value) {

@@ -1,11 +1,14 @@
-//! The page of `hearth web` in a real browser (Chromium), before a daemon that the test plays, and that of Cockpit before a real
-//! pair: `./run browser`.
+//! `hearth web` and the Cockpit page in Chromium, and the alert rules in promtool: `./run browser`. The tests in this file use a
+//! mock daemon, and those in the modules use a real pair.
 
+mod alerts;
 mod cockpit;
 #[path = "../cli/daemon.rs"]
 #[allow(dead_code, reason = "other tests play more with it")]
 mod daemon;
 mod driver;
+mod page;
+mod pair;
 #[path = "../cli/site.rs"]
 #[allow(dead_code, reason = "other tests play more with it")]
 mod site;
@@ -27,13 +30,13 @@ fn a_failover_is_shown_while_one_looks_and_takes_nothing_from_the_keyboard() {
     let daemon = Daemon::start(status());
     let server = daemon.serve(&[]);
     let browser = Browser::open(WIDE, &format!("http://{}/", server.place));
-    browser.until("document.querySelector('#groups .state').innerText == 'started on web1'");
-    // The first thing that can be reached: what the first group consists of.
+    browser.until("document.querySelector('#groups .state').innerText == 'running on web1'");
+    // The first thing that can be reached: the details of the first group.
     browser.press("Tab");
     browser.press("Enter");
     browser.until("document.querySelector('#groups details').open");
     daemon.change(|status| status.groups[0].node = Some("web2".into()));
-    browser.until("document.querySelector('#groups .state').innerText == 'started on web2'");
+    browser.until("document.querySelector('#groups .state').innerText == 'running on web2'");
     browser.until("document.querySelector('#groups details').open");
     browser.until("document.activeElement == document.querySelector('#groups summary')");
 }
@@ -45,11 +48,11 @@ fn the_page_of_a_node_that_fell_silent_says_so() {
     let daemon = Daemon::start(status());
     let server = daemon.serve(&[]);
     let browser = Browser::open(WIDE, &format!("http://{}/", server.place));
-    browser.until("document.title.startsWith('All is well')");
+    browser.until("document.title.startsWith('Healthy')");
     send(&server, Signal::SIGSTOP);
     browser.until("document.title.startsWith('No connection') && document.getElementById('link').innerText != ''");
     send(&server, Signal::SIGCONT);
-    browser.until("document.title.startsWith('All is well') && document.getElementById('link').innerText == ''");
+    browser.until("document.title.startsWith('Healthy') && document.getElementById('link').innerText == ''");
 }
 
 #[test]

@@ -1,0 +1,110 @@
+//! The metrics of a real pair, checked by promtool and evaluated with the shipped alert rules.
+
+use crate::pair::{FENCING, NODES, Pair, SHOP, owners};
+use serde_json::{Value, json};
+use std::fs::File;
+use std::process::Command;
+
+/// Asserts that exactly these alerts would fire if the metrics of the nodes stayed as they are for 15 minutes.
+#[track_caller]
+fn expect_alerts(pair: &Pair, nodes: &[(&str, &str)], alerts: &[&str]) {
+    let directory = tempfile::tempdir().unwrap();
+    let promtool = |arguments: &[&str], input: &str| {
+        let path = directory.path().join("input");
+        std::fs::write(&path, input).unwrap();
+        let mut command = Command::new("promtool");
+        let output = command.args(arguments).current_dir(&directory).stdin(File::open(path).unwrap()).output().unwrap();
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        output.status.success().then_some(()).ok_or(text)
+    };
+    let (mut series, mut scraped) = (Vec::new(), String::new());
+    for (node, awaited_line) in nodes {
+        let metrics = pair.metrics(node, awaited_line);
+        assert_eq!(promtool(&["check", "metrics"], &metrics), Ok(()));
+        for (name, value) in metrics.lines().filter(|it| !it.starts_with('#')).filter_map(|it| it.rsplit_once(' ')) {
+            let (name, labels) = name.split_once('{').unwrap_or((name, "}"));
+            series.push(
+                json!({"series": format!("{name}{{instance=\"{node}\",{labels}"), "values": format!("{value}x15")}),
+            );
+        }
+        scraped += &metrics;
+    }
+    let firing: Vec<Value> =
+        alerts.iter().map(|it| json!({"labels": format!("{{alertname=\"{it}\"}}"), "value": 1})).collect();
+    let test = json!({
+        "rule_files": [concat!(env!("CARGO_MANIFEST_DIR"), "/etc/prometheus/hearth.rules.yml")],
+        "tests": [{
+            "interval": "1m",
+            "input_series": series,
+            "promql_expr_test": [{"expr": "group by (alertname) (ALERTS)", "eval_time": "15m", "exp_samples": firing}],
+        }],
+    });
+    if let Err(error) = promtool(&["test", "rules", "input"], &test.to_string()) {
+        panic!("{scraped}\n{error}");
+    }
+}
+
+fn start() -> Pair {
+    let pair = Pair::start(FENCING);
+    NODES.into_iter().for_each(|node| pair.serve(node));
+    pair
+}
+
+/// Harm: planned work wakes somebody up, who then learns to ignore the alerts.
+#[test]
+#[ignore = "needs Chromium: ./run browser"]
+fn planned_work_raises_no_alert() {
+    let pair = start();
+    let no_failover = format!("hearth_failovers_total{{group=\"{SHOP}\"}} 0");
+    let shop_is_down = format!("hearth_group_running{{group=\"{SHOP}\"}} 0");
+    let step = |command: &str, line: &str| {
+        pair.cluster.order("web1", &command.split(' ').collect::<Vec<_>>()).unwrap();
+        expect_alerts(&pair, &NODES.map(|node| (node, line)), &[]);
+    };
+    step("standby shop", &no_failover);
+    step("failback", &no_failover);
+    step("resource stop shop", &shop_is_down);
+    step("resource start shop", &no_failover);
+    step("maintenance on", "hearth_health{health=\"degraded\"} 1");
+    step("maintenance off", "hearth_health{health=\"ok\"} 1");
+    step("node standby web1", "hearth_node_standby{node=\"web1\"} 1");
+    step("node standby --force web2", &shop_is_down);
+    step("node online web1", "hearth_health{health=\"degraded\"} 1");
+    step("node online web2", "hearth_health{health=\"ok\"} 1");
+    pair.cluster.order("web1", &["stop"]).unwrap();
+    expect_alerts(&pair, &[("web1", "hearth_stopped 1"), ("web2", "hearth_node_stopped{node=\"web1\"} 1")], &[]);
+    pair.metrics("web2", &no_failover);
+    pair.cluster.order("web2", &["stop"]).unwrap();
+    expect_alerts(&pair, &NODES.map(|node| (node, "hearth_stopped 1")), &[]);
+    // A daemon that is started and fails is no longer stopped on purpose.
+    pair.run("web1", &["rm", "/mnt/ha.d/authkeys"]);
+    pair.cluster.start("web1").unwrap();
+    expect_alerts(&pair, &[("web1", "hearth_stopped 0")], &["HearthDaemonDown"]);
+}
+
+#[test]
+#[ignore = "needs Chromium: ./run browser"]
+fn faults_are_counted_and_raise_alerts() {
+    let mut pair = start();
+    let failovers = |count: u32| format!("hearth_failovers_total{{group=\"{SHOP}\"}} {count}");
+    let failed_starts = "hearth_resource_failures_total{resource=\"nginx\",action=\"start\"} 1";
+    pair.run("web1", &["touch", "/run/nginx.broken"]);
+    pair.run("web1", &["rm", "/run/nginx"]);
+    expect_alerts(&pair, &[("web1", &failovers(1)), ("web2", &failovers(1))], &["HearthDegraded"]);
+    pair.run("web1", &["rm", "/run/nginx.broken"]);
+    pair.cluster.order("web1", &["clear"]).unwrap();
+    pair.cluster.order("web1", &["failback"]).unwrap();
+    pair.wait("web2", "shop is back", |status| status.failures.is_empty() && owners(status) == NODES.map(Some));
+    expect_alerts(&pair, &NODES.map(|node| (node, failed_starts)), &[]);
+    pair.run("web2", &["touch", "/run/pdu.broken"]);
+    pair.cut_power("web1");
+    pair.metrics("web2", "hearth_fences_total{node=\"web1\",result=\"failure\"} 1");
+    pair.run("web2", &["rm", "/run/pdu.broken"]);
+    pair.metrics("web2", "hearth_fences_total{node=\"web1\",result=\"success\"} 1");
+    expect_alerts(&pair, &[("web2", &failovers(2))], &["HearthDegraded", "HearthLinkDown"]);
+    // The last outage lasted longer than the deadtime of 3 s.
+    pair.wait("web2", "the outage is in the histogram", |status| {
+        let mut histograms = status.counters.iter().flat_map(|it| &it.outages);
+        histograms.any(|it| it.group == SHOP && it.count > it.buckets[3] && it.buckets[3] > 0)
+    });
+}

@@ -1,0 +1,82 @@
+//! The page of `hearth web` on a real pair, on a laptop screen. Screenshots go to target/tmp/screenshots.
+
+use crate::driver::Browser;
+use crate::pair::{FENCING, NODES, Pair};
+
+const LAPTOP: (u32, u32) = (1366, 768);
+const VISIBLE_EVENTS: &str = "[...document.querySelectorAll('#events li')].filter((it) => it.offsetParent)";
+
+fn open(pair: &Pair) -> Browser {
+    pair.serve("web2");
+    Browser::inside(pair.cluster.lab.machine("web2").unwrap(), LAPTOP, "http://127.0.0.1:6694/")
+}
+
+/// Waits until the card with this title matches a regular expression.
+fn expect_card(browser: &Browser, title: &str, pattern: &str) {
+    browser.until(&format!(
+        "[...document.querySelectorAll('.cards > li')].some((it) => it.querySelector('h3').innerText == {title:?} \
+         && /{pattern}/.test(it.innerText.replace(/\\s+/g, ' ')))"
+    ));
+}
+
+fn expect_one_screen(browser: &Browser, screenshot: &str) {
+    browser.screenshot(screenshot);
+    browser.until(
+        "document.documentElement.scrollHeight <= innerHeight && document.documentElement.scrollWidth <= innerWidth",
+    );
+}
+
+#[test]
+#[ignore = "needs Chromium: ./run browser"]
+fn a_healthy_pair_and_its_failover_fit_one_screen() {
+    let mut pair = Pair::start(FENCING);
+    let browser = open(&pair);
+    browser.until("document.title.startsWith('Healthy')");
+    expect_card(&browser, "shop", "running on web1 .* postgresql running nginx running");
+    expect_card(&browser, "mail", "running on web2 .* postfix running");
+    expect_one_screen(&browser, "healthy");
+    pair.cut_power("web1");
+    expect_card(&browser, "shop", "running on web2 .* nginx running");
+    expect_card(&browser, "web1", "offline");
+    browser.until("document.querySelector('.moves li')?.innerText.includes('shop failed over to web2 in')");
+    browser.until(
+        "['detect', 'fence', 'start'].every((it) => document.querySelector(`.moves rect.${it}`).getBoundingClientRect().width > 3)",
+    );
+    expect_one_screen(&browser, "failover");
+}
+
+#[test]
+#[ignore = "needs Chromium: ./run browser"]
+fn a_failed_start_names_the_service_and_the_error() {
+    let pair = Pair::start(FENCING);
+    let browser = open(&pair);
+    NODES.into_iter().for_each(|node| _ = pair.run(node, &["touch", "/run/nginx.broken"]));
+    pair.cluster.hearth("web1", &["resource", "restart", "nginx"]).unwrap();
+    browser
+        .until("/start failed on web2.*Address already in use/.test(document.getElementById('attention').innerText)");
+    browser.until("document.title.startsWith('Failed')");
+    expect_card(&browser, "shop", "nginx failed");
+    expect_one_screen(&browser, "failed-start");
+}
+
+#[test]
+#[ignore = "needs Chromium: ./run browser"]
+fn the_timeline_is_filtered_and_keeps_its_filter_across_updates() {
+    let pair = Pair::start(FENCING);
+    let browser = open(&pair);
+    let expect_events = |test: &str| browser.until(&format!("((rows) => {test})({VISIBLE_EVENTS})"));
+    let choose = |id: &str| browser.until(&format!("document.getElementById('{id}').click() === undefined"));
+    pair.run("web1", &["rm", "/run/nginx"]);
+    expect_events("rows.some((it) => it.matches('.bad')) && rows.some((it) => it.matches('.info'))");
+    expect_events("!rows.some((it) => it.matches('.detail'))");
+    choose("level-warnings");
+    expect_events("rows.length > 0 && rows.every((it) => it.matches('.bad, .warn'))");
+    choose("level-all");
+    expect_events("rows.some((it) => it.matches('.detail'))");
+    browser.until("document.getElementById('search').focus() === undefined");
+    browser.type_text("Resource Stop");
+    expect_events("rows.length == 0 && !document.getElementById('no-events').hidden");
+    pair.cluster.order("web1", &["resource", "stop", "postfix"]).unwrap();
+    expect_events("rows.length > 0 && rows.every((it) => it.innerText.includes('resource stop'))");
+    browser.until("document.activeElement.id == 'search' && document.getElementById('level-all').checked");
+}
