@@ -1,6 +1,7 @@
 //! The command line.
 
-use clap::{Args, Parser, Subcommand};
+use crate::configure::ConfigureCommand;
+use clap::{Args, CommandFactory, Parser, Subcommand};
 use std::ffi::OsString;
 use std::path::PathBuf;
 
@@ -20,6 +21,40 @@ pub(crate) struct Cli {
     pub(crate) host: Option<String>,
     #[command(subcommand)]
     pub(crate) command: Command,
+}
+
+/// Moves the options at the end of `configure add` in front of the definition. The parser would take them for a part of it,
+/// because a definition may contain words such as `-inf:`. Nothing is moved after `--`.
+pub(crate) fn hoist_trailing_options(mut arguments: Vec<OsString>) -> Vec<OsString> {
+    let definition = |arguments: &[OsString]| match Cli::try_parse_from(arguments) {
+        Ok(Cli { command: Command::Configure(ConfigureCommand::Add { words, .. }), .. }) => Some(words),
+        _ => None,
+    };
+    let Some(words) = definition(&arguments).filter(|_| !arguments.iter().any(|word| word == "--")) else {
+        return arguments;
+    };
+    let mut cli = Cli::command();
+    cli.build();
+    let add = cli.find_subcommand("configure").and_then(|configure| configure.find_subcommand("add"));
+    // Returns whether the option `word` takes a value, or `None` if it is no option.
+    let takes_value = |word: &str| {
+        let is_named = |option: &&clap::Arg| {
+            option.get_long().is_some_and(|long| word.strip_prefix("--") == Some(long))
+                || option.get_short().is_some_and(|short| word == format!("-{short}"))
+        };
+        add?.get_arguments().find(is_named).map(|option| option.get_action().takes_values())
+    };
+    let mut rest = &words[..];
+    loop {
+        rest = match rest {
+            [before @ .., option, _] if takes_value(option) == Some(true) => before,
+            [before @ .., last] if takes_value(last.split('=').next().unwrap_or(last)).is_some() => before,
+            _ => break,
+        };
+    }
+    let start = arguments.len() - words.len();
+    arguments[start..].rotate_left(rest.len());
+    arguments
 }
 
 /// Removes `--node HOST` from a command line. The same words remain where they are not this option: after `--`, in a crm
@@ -46,6 +81,8 @@ pub(crate) fn without_host(mut arguments: Vec<OsString>) -> Vec<OsString> {
 pub(crate) enum Command {
     /// Show what runs where, what matters most first
     Status(crate::status::StatusOptions),
+    /// List the groups with their node, state and standby in a compact table
+    List(crate::list::ListOptions),
     /// Show the cluster on the whole terminal, with keys for everyday orders
     Monitor,
     /// Serve a page, figures for Prometheus and answers for load balancers; gives no orders
@@ -58,7 +95,7 @@ pub(crate) enum Command {
     Move(MoveToOptions),
     /// Move every group to its preferred node, and wait until they run there
     Failback(WaitOptions),
-    /// Show what happened: every event with its time and its cause
+    /// Show what happened, when, and why
     Timeline(TimelineOptions),
     /// Explain why a resource is where it is
     Why(WhyOptions),
@@ -68,7 +105,7 @@ pub(crate) enum Command {
     WhyNot(crate::simulate::WhyNotOptions),
     /// Show or change what is to run in crm syntax, on all nodes at once; translate it
     #[command(subcommand)]
-    Configure(crate::configure::ConfigureCommand),
+    Configure(ConfigureCommand),
     /// Replay a recording of hearthd offline, and show what happened
     Replay(ReplayOptions),
     /// Clear the failures of a resource once its cause is fixed, so that Hearth starts it again where it failed (cleanup)
@@ -77,6 +114,8 @@ pub(crate) enum Command {
     Release(ReleaseOptions),
     /// Check the configuration files, and show what they mean; starts nothing
     Check(CheckOptions),
+    /// List the resource and fence agents on this node, or show the parameters of one
+    Agents(crate::catalog::AgentsOptions),
     /// Apply changed configuration files on this node; a file with errors changes nothing
     Reload,
     /// Fence a lost node now. `hearth fence test NODE` only checks its devices
@@ -192,7 +231,10 @@ pub(crate) struct TimelineOptions {
     /// Keep showing new events
     #[arg(long, short)]
     pub(crate) follow: bool,
-    /// Print one JSON object a line
+    /// Also show protocol detail, such as epochs and probes
+    #[arg(long, short)]
+    pub(crate) verbose: bool,
+    /// Print one JSON object a line; includes protocol detail
     #[arg(long, short)]
     pub(crate) json: bool,
 }

@@ -17,6 +17,13 @@ pub(crate) fn date(wall_ms: u64, zone: &TimeZone) -> String {
     local(wall_ms, zone).strftime("%a %b %e %H:%M:%S %Y").to_string()
 }
 
+/// Returns `17:43:02`, preceded by the date if that is not the day of `now_ms`.
+pub(crate) fn moment(wall_ms: u64, now_ms: u64, zone: &TimeZone) -> String {
+    let at = local(wall_ms, zone);
+    let is_today = at.date() == local(now_ms, zone).date();
+    at.strftime(if is_today { "%H:%M:%S" } else { "%Y-%m-%d %H:%M:%S" }).to_string()
+}
+
 /// `850 us`, `12 ms`, `3.2 s`, `4 min 10 s`, `2 h 5 min`, `3 d 4 h`.
 pub(crate) fn span(nanoseconds: u64) -> String {
     let us = nanoseconds / 1_000;

@@ -15,6 +15,7 @@ usage: crm [-w] WORDS...
   configure primitive | group | clone | ms | location | colocation | order | property WORDS... | delete ID...
   resource start | stop | restart | move | clear | cleanup | maintenance | locate NAME [NODE]
   node standby | online | maintenance | ready | fence [NODE]
+  ra list [CLASS [PROVIDER]] | info AGENT
 This is Hearth answering by another cluster's name: each runs the command of Hearth that does it. All else is answered with
 what to type instead.
 ";
@@ -97,6 +98,9 @@ fn ours(program: &str, words: &[&str]) -> Option<Vec<String>> {
         ["node", "ready", node] => put(&["maintenance", "off", node]),
         ["node", "show" | "status" | "list"] => put(&["status"]),
         ["node", "fence", node] => put(&["fence", node]),
+        ["ra", "classes" | "list"] => put(&["agents"]),
+        ["ra", "list" | "info" | "meta", name] => put(&["agents", name]),
+        ["ra", "list", class, provider] => put(&["agents", &format!("{class}:{provider}:")]),
         _ => None,
     }
 }
@@ -161,9 +165,9 @@ pub(crate) fn translated(program: &str, words: &[String]) -> Option<Vec<OsString
     }
     // `-F` and `-w` of crmsh: it forces, and waits; here every command waits.
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let begin = words.iter().take_while(|word| matches!(**word, "-F" | "--force" | "-w" | "--wait")).count();
-    let begin = if program == "crm" { begin } else { 0 };
-    let ours = ours(program, &words[begin..])?;
+    let is_implied = |word: &&&str| program == "crm" && matches!(**word, "-F" | "--force" | "-w" | "--wait");
+    let words = &words[words.iter().take_while(is_implied).count()..];
+    let ours = ours(program, &words[..words.len() - words.iter().rev().take_while(is_implied).count()])?;
     let line: Vec<OsString> = std::iter::once("hearth".into()).chain(ours.into_iter().map(OsString::from)).collect();
     // What our own command line does not take is answered as everything else is.
     Cli::try_parse_from(line.iter()).is_ok().then_some(line)
@@ -180,6 +184,9 @@ mod tests {
             ("crm status", "status"),
             ("crm -w resource move web h2", "move web h2"),
             ("crm resource move web", "move web"),
+            ("crm resource restart web --wait", "resource restart web"),
+            ("crm ra list ocf heartbeat", "agents ocf:heartbeat:"),
+            ("crm ra info IPaddr2", "agents IPaddr2"),
             ("crm resource stop web", "configure role web Stopped"),
             ("crm resource cleanup web", "clear web"),
             ("crm resource maintenance web off", "maintenance off web"),

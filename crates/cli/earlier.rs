@@ -3,6 +3,7 @@
 
 use crate::connection::DEFAULT_SOCKET;
 use crate::replay::confirmed;
+use crate::timeline::DetailFilter;
 use hearth_control::TimelineEvent;
 use hearth_recording::{Item, Reader};
 use std::collections::BTreeSet;
@@ -21,6 +22,8 @@ pub(crate) struct Wanted {
     pub(crate) subject: Option<String>,
     /// Not before that wall time.
     pub(crate) since: u64,
+    /// True to omit protocol detail.
+    pub(crate) hides_detail: bool,
 }
 
 /// What was found.
@@ -88,6 +91,9 @@ pub(crate) fn events(folder: &Path, first: Option<&TimelineEvent>, wanted: &Want
             None => lost += events.windows(2).map(|pair| pair[1].id - pair[0].id - 1).sum::<u64>(),
         }
         events.retain(|event| wanted.subject.as_ref().is_none_or(|subject| event.subject == *subject));
+        if wanted.hides_detail {
+            DetailFilter::default().apply(&mut events);
+        }
         count += events.len();
         found.push(events);
         if is_oldest_wanted {

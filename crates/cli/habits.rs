@@ -22,11 +22,33 @@ pub(crate) const PROGRAMS: [&str; 13] = [
     "crmadmin",
 ];
 
-const EDIT: &str = "`hearth configure edit` for resources.crm; what stands in haresources: edit that, then `hearth reload` on every node";
+const EDIT: &str = "`hearth configure edit` for resources.crm; for haresources, edit the file and run `hearth apply`";
+const APPLY: &str = "`hearth apply`: it checks the files in /etc/ha.d and installs them on every node";
+const RESTART_DAEMON: &str = "`systemctl restart hearthd` on one node at a time; its groups move away first";
+const START: &str = "`hearth resource start {}`; `hearth why {}` explains why it is not running";
+const BAN: &str = "`hearth move {}` to move it away now; to keep a resource of resources.crm off a node, \
+    `hearth configure add location cli-ban-{}-on-{NODE} {} -inf: {NODE}`";
+const UNBAN: &str = "`hearth clear {}` after a move; `hearth configure remove cli-ban-{}-on-{NODE}` after a ban";
 
-/// Words that a command line must hold in this order, anywhere, and the answer; `{}` is what stands behind them, `{ NODE}` the
-/// node behind that. The first row that fits counts.
+/// Words that a command line must contain in this order, and the advice. The first row that matches applies. `{}` is the name
+/// after those words, and `{NODE}` the node after that; `{ NAME}` and `{ NODE}` are the same, but vanish if none was given.
 const TABLE: &[(&[&str], &str)] = &[
+    (&["ra", "list"], "`hearth agents{ NAME}`"),
+    (&["ra", "info"], "`hearth agents {}`"),
+    (&["ra", "meta"], "`hearth agents {}`"),
+    (&["ra"], "`hearth agents`"),
+    (&["pcs", "resource", "list"], "`hearth agents{ NAME}`"),
+    (&["pcs", "stonith", "list"], "`hearth agents stonith`"),
+    (&["describe"], "`hearth agents {}`"),
+    (&["resource", "agents"], "`hearth agents{ NAME}`"),
+    (&["resource", "standards"], "`hearth agents`"),
+    (&["resource", "providers"], "`hearth agents ocf`"),
+    (&["sync"], APPLY),
+    (&["csync2"], APPLY),
+    (&["cib-push"], "`hearth configure load FILE`"),
+    (&["cluster", "copy"], APPLY),
+    (&["cluster", "reload"], APPLY),
+    (&["commit"], APPLY),
     (&["node", "maintenance"], "`hearth maintenance on {}`"),
     (&["node", "unmaintenance"], "`hearth maintenance off {}`"),
     (&["node", "ready"], "`hearth maintenance off {}`"),
@@ -35,9 +57,10 @@ const TABLE: &[(&[&str], &str)] = &[
     (&["manage"], "`hearth maintenance off {}`"),
     (&["maintenance-mode"], "`hearth maintenance on`; `off` ends it"),
     (&["maintenance"], "`hearth maintenance on`; `off` ends it"),
-    (&["node", "standby"], "`hearth node standby {}`"),
-    (&["node", "online"], "`hearth node online {}`"),
-    (&["node", "unstandby"], "`hearth node online {}`"),
+    (&["node", "standby"], "`hearth node standby{ NAME}`"),
+    (&["online"], "`hearth node online{ NAME}`"),
+    (&["unstandby"], "`hearth node online{ NAME}`"),
+    (&["node", "restart"], RESTART_DAEMON),
     (&["node", "fence"], "`hearth fence {}`"),
     (&["node", "delete"], "`hearth node remove {}`"),
     (&["cluster", "node", "remove"], "`hearth node remove {}`"),
@@ -48,28 +71,33 @@ const TABLE: &[(&[&str], &str)] = &[
     (&["stonith", "history"], "`hearth status`, under Fence History"),
     (&["stonith"], "`stonith` lines in ha.cf; `hearth fence test NODE` checks them"),
     (&["cluster", "start"], "`systemctl start hearthd` on each node"),
-    (&["cluster", "stop"], "`hearth stop` on each node"),
-    (&["cluster", "standby"], "`hearth node standby {}`"),
+    (&["cluster", "stop", "all"], "`hearth stop --all`"),
+    (&["cluster", "stop"], "`hearth stop` on that node"),
+    (&["cluster", "restart"], RESTART_DAEMON),
+    (&["cluster", "enable"], "`systemctl enable hearthd` on each node"),
+    (&["cluster", "disable"], "`systemctl disable hearthd` on each node"),
+    (&["cluster", "standby"], "`hearth node standby{ NAME}`"),
     (&["cluster", "verify"], "`hearth check`"),
     (&["cluster"], "`hearth status`"),
     (&["verify"], "`hearth check`"),
     (&["unmove"], "`hearth clear {}`"),
     (&["unmigrate"], "`hearth clear {}`"),
-    (&["resource", "clear"], "`hearth clear {}`"),
+    (&["resource", "clear"], UNBAN),
+    (&["unban"], UNBAN),
     (&["move"], "`hearth move {}{ NODE}`"),
     (&["migrate"], "`hearth move {}{ NODE}`"),
     (&["relocate"], "`hearth failback`"),
-    (&["ban"], "`hearth move {}`; for good: a location with -inf, by `hearth configure edit`"),
+    (&["ban"], BAN),
     (&["cleanup"], "`hearth clear {}`"),
     (&["refresh"], "`hearth clear {}`"),
     (&["reprobe"], "`hearth clear {}`"),
     (&["failcount"], "`hearth status`; to reset it, `hearth clear {}`"),
-    (&["resource", "restart"], "`hearth resource restart {}`"),
-    (&["restart"], "`systemctl restart hearthd`; its groups move away first"),
+    (&["restart", "hearthd"], RESTART_DAEMON),
+    (&["restart"], "`hearth resource restart {}`"),
     (&["resource", "stop"], "`hearth resource stop {}`"),
     (&["disable"], "`hearth resource stop {}`"),
-    (&["resource", "start"], "`hearth resource start {}`; `hearth why {}` says why it does not run"),
-    (&["enable"], "`hearth resource start {}`; `hearth why {}` says why it does not run"),
+    (&["resource", "start"], START),
+    (&["enable"], START),
     (&["locate"], "`hearth why {}`"),
     (&["why"], "`hearth why {}`"),
     (&["resource", "create"], EDIT),
@@ -77,25 +105,28 @@ const TABLE: &[(&[&str], &str)] = &[
     (&["resource", "fail"], "a monitor that fails: Hearth recovers a resource only after that"),
     (&["simulate"], "`hearth configure diff FILE` for the effect of a change, or `hearth simulate`"),
     (&["scores"], "`hearth why-not NAME NODE`"),
+    (&["resource", "list"], "`hearth list`"),
     (&["resource"], "`hearth status`"),
     (&["history"], "`hearth timeline`"),
     (&["report"], "`hearth timeline`"),
     (&["constraint"], EDIT),
     (&["configure"], EDIT),
     (&["config"], EDIT),
-    (&["property"], "the directives of ha.cf, then `hearth reload` on every node"),
+    (&["property"], "the directives of ha.cf, then `hearth apply`"),
     (&["explain"], "`hearth why {}`"),
     (&["show"], "`hearth status`"),
     (&["nodes"], "`hearth status`"),
     (&["members"], "`hearth status`"),
     (&["links"], "`hearth status`"),
-    (&["groups"], "`hearth status`"),
+    (&["groups"], "`hearth list`"),
     (&["resources"], "`hearth status`"),
     (&["info"], "`hearth status`"),
-    (&["ps"], "`hearth status`"),
-    (&["ls"], "`hearth status`"),
-    (&["list"], "`hearth status`"),
-    (&["start"], "`systemctl start hearthd`"),
+    (&["ps"], "`hearth list`"),
+    (&["ls"], "`hearth list`"),
+    (&["list"], "`hearth list`"),
+    (&["start", "hearthd"], "`systemctl start hearthd`"),
+    (&["start"], "`hearth resource start {}` for a resource, or `systemctl start hearthd` for this node"),
+    (&["standby"], "`hearth node standby{ NAME}`"),
     (&["status"], "`hearth status`"),
     (&["state"], "`hearth status`"),
     (&["health"], "`hearth status --exit-code`"),
@@ -120,6 +151,10 @@ const OPTIONS: &[(&str, &str, &str)] = &[
     ("crm_resource", "-Y", "why"),
     ("crm_resource", "-L", "list"),
     ("crm_resource", "-l", "list"),
+    ("crm_resource", "--list-agents", "agents"),
+    ("crm_resource", "--list-standards", "standards"),
+    ("crm_resource", "--list-ocf-providers", "providers"),
+    ("crm_resource", "--show-metadata", "describe"),
     ("stonith_admin", "-C", "confirm"),
     ("stonith_admin", "-F", "fence"),
     ("stonith_admin", "-B", "fence"),
@@ -143,8 +178,11 @@ fn instead(words: &[String]) -> Option<String> {
         Some("crm_node") => vec!["node".to_owned()],
         Some("crm_resource") => vec!["resource".to_owned()],
         Some("stonith_admin") => vec!["stonith".to_owned()],
+        Some("pcs") => vec!["pcs".to_owned()],
         _ => Vec::new(),
     };
+    // The indices in `verbs` of options, which are never names.
+    let mut options = Vec::new();
     let mut rest = words.iter().skip(usize::from(program.is_some()));
     let (mut subject, mut node) = (None, None);
     while let Some(word) = rest.next() {
@@ -160,6 +198,7 @@ fn instead(words: &[String]) -> Option<String> {
             continue;
         }
         let option = OPTIONS.iter().find(|(of, option, _)| Some(*of) == program && *option == name);
+        options.extend(name.starts_with('-').then_some(verbs.len()));
         verbs.push(option.map_or_else(|| name.trim_start_matches('-').to_owned(), |(_, _, verb)| (*verb).to_owned()));
         if !value.is_empty() {
             subject = Some(value.to_owned());
@@ -175,12 +214,14 @@ fn instead(words: &[String]) -> Option<String> {
         Some(from)
     };
     let (behind, answer) = TABLE.iter().find_map(|(pattern, answer)| Some((fits(pattern)?, answer)))?;
-    let mut plain = verbs.iter().skip(behind).cloned();
-    let subject = subject.or_else(|| node.take()).or_else(|| plain.next());
-    let to = node.or_else(|| plain.next());
-    let subject = subject.unwrap_or_else(|| "NAME".to_owned());
-    let to = to.map(|node| format!(" {}", clean(&node))).unwrap_or_default();
-    Some(answer.replace("{}", &clean(&subject)).replace("{ NODE}", &to))
+    let mut plain = (behind..verbs.len()).filter(|at| !options.contains(at)).map(|at| verbs[at].clone());
+    let subject = subject.or_else(|| node.take()).or_else(|| plain.next()).map(|name| clean(&name).into_owned());
+    let node = node.or_else(|| plain.next()).map(|name| clean(&name).into_owned());
+    let optional = |name: &Option<String>| name.as_ref().map(|name| format!(" {name}")).unwrap_or_default();
+    let answer = answer.replace("{ NAME}", &optional(&subject)).replace("{ NODE}", &optional(&node));
+    Some(
+        answer.replace("{NODE}", node.as_deref().unwrap_or("NODE")).replace("{}", subject.as_deref().unwrap_or("NAME")),
+    )
 }
 
 /// What to say to who typed these words behind `hearth`; none: nobody knows them.
@@ -195,7 +236,10 @@ pub(crate) fn surplus(words: &[String]) -> Option<Trouble> {
     let [command, word] = words else { return None };
     let (text, instead) = match command.as_str() {
         "status" => ("shows everything", "hearth why"),
-        "check" => ("reads a folder", "hearth check -d"),
+        "list" => ("shows every group", "hearth why"),
+        "check" => ("reads a directory", "hearth check -d"),
+        "stop" => ("shuts down hearthd on this node", "hearth resource stop"),
+        "reload" => ("reloads the configuration", "hearth resource restart"),
         _ => return None,
     };
     let word = clean(word);
@@ -239,7 +283,22 @@ mod tests {
             ("pcs stonith confirm h1", "`hearth node confirm-off h1`"),
             ("stonith_admin --confirm=h1", "`hearth node confirm-off h1`"),
             ("stonith_admin --reboot h1", "`hearth fence h1`"),
-            ("pcs cluster stop --all", "`hearth stop`"),
+            ("pcs cluster stop --all", "`hearth stop --all`"),
+            ("restart ledger", "`hearth resource restart ledger`"),
+            ("restart --wait ledger", "`hearth resource restart ledger`"),
+            ("crm_resource --restart -r ledger", "`hearth resource restart ledger`"),
+            ("restart hearthd", "`systemctl restart hearthd`"),
+            ("start ledger", "`hearth resource start ledger`"),
+            ("pcs resource ban web h1", "`hearth configure add location cli-ban-web-on-h1 web -inf: h1`"),
+            ("pcs resource clear web h1", "`hearth configure remove cli-ban-web-on-h1`"),
+            ("pcs node standby", "`hearth node standby`"),
+            ("pcs cluster unstandby h1", "`hearth node online h1`"),
+            ("pcs cluster sync", "`hearth apply`"),
+            ("ra list ocf", "`hearth agents ocf`"),
+            ("ra info IPaddr2", "`hearth agents IPaddr2`"),
+            ("pcs resource list", "`hearth agents`"),
+            ("resource list", "`hearth list`"),
+            ("pcs resource describe apache", "`hearth agents apache`"),
             ("crm configure edit", "`hearth configure edit`"),
             ("crm node maintenance h1", "`hearth maintenance on h1`"),
             ("crm node ready h1", "`hearth maintenance off h1`"),

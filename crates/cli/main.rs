@@ -12,6 +12,7 @@
 
 mod agents;
 mod args;
+mod catalog;
 mod check;
 mod clock;
 mod configure;
@@ -28,6 +29,7 @@ mod habits;
 #[path = "../daemon/options.rs"]
 mod hearthd;
 mod hearthd_check;
+mod list;
 mod lvs;
 mod monitor;
 mod moves;
@@ -41,6 +43,7 @@ mod roll;
 mod setup;
 mod simulate;
 mod status;
+mod table;
 mod tar;
 mod timeline;
 mod trouble;
@@ -98,6 +101,7 @@ fn main() -> ExitCode {
 
 /// Runs under the new name.
 fn hearth(arguments: Vec<OsString>, default_socket: PathBuf) -> ExitCode {
+    let arguments = args::hoist_trailing_options(arguments);
     let words: Vec<String> = arguments.iter().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
     let cli = match Cli::try_parse_from(arguments.iter()) {
         Ok(cli) => cli,
@@ -134,6 +138,7 @@ fn run(command: Command, socket: &Path) -> Result<Exit, Trouble> {
     let look = Look::of_stdout();
     match command {
         Command::Status(options) => status::run(socket, &options, &look),
+        Command::List(options) => list::run(socket, &options, &look),
         Command::Monitor => monitor::run(socket, &look),
         Command::Web(options) => web::run(socket, options),
         Command::Standby(options) => moves::standby(socket, &options),
@@ -150,6 +155,7 @@ fn run(command: Command, socket: &Path) -> Result<Exit, Trouble> {
         Command::Lvs(options) => lvs::run(socket, &options),
         Command::Realserver(command) => lvs::real(&command),
         Command::Release(options) => moves::release(socket, options.name),
+        Command::Agents(options) => catalog::run(&options, &look),
         Command::Check(options) => check::run(&options, &look),
         Command::Reload => moves::reload(socket),
         Command::Maintenance(options) => moves::maintenance(socket, &options, &look),

@@ -1,5 +1,9 @@
 //! `hearth timeline`: what happened, when, and what led to it.
 
+mod filter;
+
+pub(crate) use filter::DetailFilter;
+
 use crate::args::TimelineOptions;
 use crate::clock;
 use crate::connection::{Connection, PATIENCE, closed, misplaced};
@@ -23,15 +27,19 @@ pub(crate) fn run(socket: &Path, options: &TimelineOptions, look: &Look) -> Resu
                 .help("write 10m, 2h 30m, 14:05, 2026-11-21 or 2026-11-21T14:05")
         })?,
     };
-    let wanted = Wanted { last: options.last, subject: options.subject.clone(), since };
-    let request = Request::Timeline { last: options.last, subject: options.subject.clone(), follow: options.follow };
+    let hides_detail = !options.verbose && !options.json;
+    let wanted = Wanted { last: options.last, subject: options.subject.clone(), since, hides_detail };
+    // `--last` counts the events that are shown, and the daemon does not know which those are.
+    let last = options.last.filter(|_| !hides_detail);
+    let request = Request::Timeline { last, subject: options.subject.clone(), follow: options.follow };
+    let mut filter = DetailFilter::default();
     let folder = earlier::folder(socket);
     let mut drawing = Drawing::default();
     let mut connection = match Connection::open(socket, &request) {
         Ok(connection) => connection,
         Err(trouble) => {
             // Who asks why the daemon is gone is told what it has seen.
-            let told = before(folder.as_deref(), &[], &wanted);
+            let told = before(folder.as_deref(), None, 0, &wanted);
             write_out(&shown(&told, &mut drawing, options, look)?)?;
             return Err(trouble);
         }
@@ -39,9 +47,16 @@ pub(crate) fn run(socket: &Path, options: &TimelineOptions, look: &Look) -> Resu
     let mut within = Some(PATIENCE);
     while let Some(reply) = connection.reply(within)? {
         let Reply::Timeline { events, dropped } = reply else { return Err(misplaced(&reply)) };
+        let first = events.first().cloned();
         let mut told = Told { dropped: 0, notes: Vec::new(), events };
+        if hides_detail {
+            filter.apply(&mut told.events);
+        }
         if within.is_some() {
-            let earlier = before(folder.as_deref(), &told.events, &wanted);
+            let surplus =
+                options.last.filter(|_| hides_detail).map_or(0, |last| told.events.len().saturating_sub(last));
+            told.events.drain(..surplus);
+            let earlier = before(folder.as_deref(), first.as_ref(), told.events.len(), &wanted);
             // Only who asked for all of them misses those.
             let all = options.last.is_none() && options.since.is_none() && earlier.events.is_empty();
             let events = earlier.events.into_iter().chain(told.events).collect();
@@ -89,14 +104,14 @@ struct Told {
     events: Vec<TimelineEvent>,
 }
 
-/// What earlier runs of the daemon told, as far as the events of the present one are not enough.
-fn before(folder: Option<&Path>, events: &[TimelineEvent], wanted: &Wanted) -> Told {
-    let left = wanted.last.map(|last| last.saturating_sub(events.len()));
-    let reached = events.first().is_some_and(|first| first.wall_ms < wanted.since);
+/// Returns the wanted events before `first`, the oldest one from the running daemon, which supplied `count` of them.
+fn before(folder: Option<&Path>, first: Option<&TimelineEvent>, count: usize, wanted: &Wanted) -> Told {
+    let left = wanted.last.map(|last| last.saturating_sub(count));
+    let reached = first.is_some_and(|first| first.wall_ms < wanted.since);
     let Some(folder) = folder.filter(|_| left != Some(0) && !reached) else {
         return Told { dropped: 0, notes: Vec::new(), events: Vec::new() };
     };
-    let found = earlier::events(folder, events.first(), &Wanted { last: left, ..wanted.clone() });
+    let found = earlier::events(folder, first, &Wanted { last: left, ..wanted.clone() });
     Told { dropped: 0, notes: found.notes, events: found.events }
 }
 
@@ -121,6 +136,13 @@ pub(crate) fn json_lines(events: &[TimelineEvent]) -> Result<String, Trouble> {
         text.push('\n');
     }
     Ok(text)
+}
+
+/// Returns the text of an event, preceded by its subject if the text does not name that.
+pub(crate) fn sentence(event: &TimelineEvent) -> String {
+    // Events about the whole cluster have the subject `record`.
+    let named = matches!(&*event.subject, "" | "record") || event.text.contains(&event.subject);
+    if named { event.text.clone() } else { format!("{}: {}", event.subject, event.text) }
 }
 
 /// Deeper chains are drawn at this depth: a line must still fit a terminal.
@@ -182,9 +204,7 @@ impl Drawing {
         page.put(&at.strftime("%H:%M:%S.%3f").to_string());
         page.tone(Tone::Dim, &format!(" {delta:>14}")).put(&format!(" {mark} "));
         page.put(&"   ".repeat(depth.saturating_sub(1))).put(if depth > 0 { "-> " } else { "" });
-        // What concerns the whole cluster has the record as its subject.
-        let named = matches!(&*event.subject, "" | "record") || event.text.contains(&event.subject);
-        let sentence = if named { event.text.clone() } else { format!("{}: {}", event.subject, event.text) };
+        let sentence = sentence(event);
         match tone {
             Some(tone) => page.tone(tone, &sentence),
             None => page.put(&sentence),

@@ -1,9 +1,10 @@
-//! `hearth why`: one sentence, then every node with what speaks for or against it, then the events that led here.
+//! `hearth why`: the event that explains the present state, that state, the suitability of each node, and the history.
 
 use crate::args::WhyOptions;
+use crate::clock;
 use crate::connection::{PATIENCE, ask, misplaced};
 use crate::page::{Look, Page, Tone, write_out};
-use crate::timeline::Drawing;
+use crate::timeline::{DetailFilter, Drawing, sentence};
 use crate::trouble::{Exit, Trouble};
 use hearth_control::{Reply, Request, Why};
 use std::path::Path;
@@ -31,13 +32,17 @@ fn most_urgent(socket: &Path) -> Result<String, Trouble> {
     match (groups.iter().find(|group| group.is_down()), &groups[..]) {
         (Some(group), _) | (None, [group]) => Ok(group.id.clone()),
         (None, []) => Err(Trouble::new(Exit::Error, "no group is configured")),
-        (None, [first, ..]) => Err(Trouble::new(Exit::Usage, "every group runs, and none is named")
-            .help(format!("why one is where it is: hearth why {}", first.id))),
+        (None, [first, ..]) => Err(Trouble::new(Exit::Usage, "every group is running, so name the one to explain")
+            .help(format!("for example: hearth why {}", first.id))),
     }
 }
 
 pub(crate) fn drawn(why: &Why, look: &Look) -> String {
     let mut page = Page::new(look);
+    if let Some(event) = &why.latest {
+        let at = clock::local(event.wall_ms, &look.zone).strftime("%b %-d %H:%M:%S").to_string();
+        page.put(&format!("{at}: {}", sentence(event))).end();
+    }
     let named = why.answer.contains(&why.subject);
     let answer = if named { why.answer.clone() } else { format!("{}: {}", why.subject, why.answer) };
     page.line(Tone::Head, &answer);
@@ -48,8 +53,10 @@ pub(crate) fn drawn(why: &Why, look: &Look) -> String {
             page.put("  * ").tone(tone, &format!("{}{has}", node.node)).put(&format!(": {}", node.reason)).end();
         }
     }
-    if !why.history.is_empty() {
+    let mut history = why.history.clone();
+    DetailFilter::default().apply(&mut history);
+    if !history.is_empty() {
         page.heading("What led here:");
     }
-    page.text().to_owned() + &Drawing::default().draw(&why.history, 0, look)
+    page.text().to_owned() + &Drawing::default().draw(&history, 0, look)
 }

@@ -73,7 +73,8 @@ fn only_the_node_option_of_hearth_is_removed_from_a_remote_command() {
     for (typed, sent) in [
         ("--node a lvs roll -- up --node=b --node c", "lvs roll -- up --node=b --node c"),
         ("lvs roll --node=a -- up --node", "lvs roll -- up --node"),
-        ("--node a configure add primitive p x --node b", "configure add primitive p x --node b"),
+        ("configure add primitive p x --node b --yes", "configure add --yes primitive p x"),
+        ("--node a configure add -- primitive p x --node b", "configure add -- primitive p x --node b"),
         ("--node a status --node b", "status"),
     ] {
         let words: Vec<&str> = typed.split(' ').collect();

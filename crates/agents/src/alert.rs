@@ -3,7 +3,8 @@
 use crate::cancel::Cancel;
 use crate::fence::exit;
 use crate::process::{self, Invocation};
-use crate::reason::{one_line, said};
+use crate::reason::said;
+use hearth_types::output::one_line;
 use std::ffi::OsString;
 use std::path::Path;
 use std::time::Duration;

@@ -12,10 +12,15 @@ const ROOT: &str = "resource-agent";
 
 /// One parameter.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Parameter {
-    name: String,
-    required: bool,
-    default: Option<String>,
+pub struct Parameter {
+    /// Its name.
+    pub name: String,
+    /// True if it must be given.
+    pub required: bool,
+    /// The value that applies if it is not given.
+    pub default: Option<String>,
+    /// Its short description; empty if the agent has none.
+    pub description: String,
     /// The older name that it stands for.
     obsoletes: Option<String>,
     /// Whether another one stands for it.
@@ -27,6 +32,7 @@ struct Parameter {
 /// What is known of an agent. A section that is missing says nothing: neither that something exists nor that it does not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Manual {
+    description: String,
     parameters: Vec<Parameter>,
     actions: Vec<String>,
     /// The major and minor version of the OCF standard that the agent declares; zero if it declares none.
@@ -61,6 +67,7 @@ impl Manual {
         };
         let named = |tag: &'static str| document.descendants().filter(move |node| node.has_tag_name(tag));
         let mut manual = Manual { ocf_version: ocf_version(whole).unwrap_or_default(), ..Manual::default() };
+        manual.description = description(document.root_element());
         for node in named("parameter") {
             let Some(name) = node.attribute("name") else { continue };
             let content = node.children().find(|child| child.has_tag_name("content"));
@@ -68,6 +75,7 @@ impl Manual {
                 name: name.to_owned(),
                 required: says(node, "required"),
                 default: content.and_then(|content| content.attribute("default")).map(str::to_owned),
+                description: description(node),
                 obsoletes: node.attribute("obsoletes").map(str::to_owned),
                 deprecated: says(node, "deprecated"),
                 reloadable: says(node, "reloadable"),
@@ -84,6 +92,16 @@ impl Manual {
             }
         }
         Ok(manual)
+    }
+
+    /// Returns the agent's short description; it is empty if the agent has none.
+    pub fn description(&self) -> &str {
+        &self.description
+    }
+
+    /// Returns the parameters that are not deprecated.
+    pub fn parameters(&self) -> impl Iterator<Item = &Parameter> {
+        self.parameters.iter().filter(|parameter| !parameter.deprecated)
     }
 
     /// Whether it knows that action; also if it names none at all.
@@ -189,6 +207,13 @@ fn ocf_version(text: &str) -> Option<(u32, u32)> {
     let (version, _) = text.split_once("<version>")?.1.split_once('<')?;
     let mut numbers = version.trim().split('.').map(|number| number.parse().ok());
     Some((numbers.next()??, numbers.next().flatten().unwrap_or(0)))
+}
+
+/// Returns the short description of an element as one line, or else its long one.
+fn description(node: Node<'_, '_>) -> String {
+    let child = |tag: &str| node.children().find(|child| child.has_tag_name(tag)).and_then(|child| child.text());
+    let texts = [node.attribute("shortdesc"), child("shortdesc"), child("longdesc")];
+    texts.into_iter().flatten().map(hearth_types::output::one_line).find(|text| !text.is_empty()).unwrap_or_default()
 }
 
 fn says(node: Node<'_, '_>, attribute: &str) -> bool {

@@ -3,6 +3,7 @@
 //! Fence agents log each line with its time, say the reason first and end with advice on how to call them.
 
 use crate::process::Finished;
+use hearth_types::output::{OUTPUT_SEPARATOR, one_line, reason_line};
 
 /// Most of what a program said that goes into a message.
 const SAID_MAX: usize = 200;
@@ -17,7 +18,7 @@ const ERRORS: [&str; 8] =
 /// What a program said of its end, as the end of a sentence; empty: nothing.
 pub(crate) fn said(finished: &Finished) -> String {
     let reason = reason(&finished.said);
-    if reason.is_empty() { String::new() } else { format!("; it said: {reason}") }
+    if reason.is_empty() { String::new() } else { format!("{OUTPUT_SEPARATOR}{reason}") }
 }
 
 /// The first error that it named; none: it named none.
@@ -30,7 +31,7 @@ pub(crate) fn complaint(text: &str) -> Option<String> {
     Some(one_line(bare(line)).chars().take(SAID_MAX).collect())
 }
 
-/// What it logged as errors; else its last line. Neither is how to call it, unless it says nothing else.
+/// Returns the errors that a program logged, or else its most relevant line. Usage text counts only if there is nothing else.
 pub(crate) fn reason(text: &str) -> String {
     let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     let is_usage = |line: &&str| line.to_ascii_lowercase().starts_with("usage:");
@@ -45,40 +46,10 @@ pub(crate) fn reason(text: &str) -> String {
     }
     let whole = match errors.is_empty() {
         false => errors.join("; "),
-        true => told.last().or(lines.last()).map(|line| bare(line).to_owned()).unwrap_or_default(),
+        true if told.is_empty() => lines.last().map(|line| bare(line).to_owned()).unwrap_or_default(),
+        true => bare(&reason_line(&told.join("\n"))).to_owned(),
     };
     one_line(&whole).chars().take(SAID_MAX).collect()
-}
-
-/// Returns the text as one line. Terminal escape sequences are removed, and each run of line breaks, other control characters
-/// and white space becomes one space.
-pub(crate) fn one_line(text: &str) -> String {
-    let (mut plain, mut characters) = (String::new(), text.chars());
-    while let Some(character) = characters.next() {
-        // ECMA-48: control sequences end with a character from `@` to `~`, and control strings with BEL or `ESC \`.
-        let introducer = match character {
-            '\u{1b}' => characters.next(),
-            '\u{9b}' => Some('['),
-            _ => {
-                plain.push(character);
-                continue;
-            }
-        };
-        let end = match introducer {
-            Some('[') => characters.find(|it| !(' '..='?').contains(it)),
-            Some(']' | 'P' | '^' | '_') => match characters.find(|it| it.is_control()) {
-                Some('\u{1b}') => characters.next(),
-                end => end.filter(|end| *end != '\u{7}'),
-            },
-            Some(' '..='/') => characters.find(|it| !(' '..='/').contains(it)),
-            other => other,
-        };
-        // A sequence that was cut short must not join two lines.
-        plain.extend(end.filter(|end| !end.is_ascii_graphic()));
-    }
-    let is_bidirectional = |it: char| matches!(it, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-    let words = plain.split(|it: char| it.is_control() || it.is_whitespace() || is_bidirectional(it));
-    words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
 }
 
 /// Whether a line begins with a time and then that level.
@@ -147,6 +118,7 @@ mod tests {
     #[test]
     fn a_program_that_logs_nothing_has_its_last_line() {
         assert_eq!(reason("trying\nno route to host\n"), "no route to host");
+        assert_eq!(reason("no route to host\n failed!\n"), "no route to host");
         assert_eq!(reason("Please use '-h' for usage\n"), "Please use '-h' for usage");
         assert_eq!(reason("usage: fence_x -n NODE\n"), "usage: fence_x -n NODE");
         assert_eq!(reason("\n"), "");

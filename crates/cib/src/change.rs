@@ -1,5 +1,4 @@
-//! The newest change of the record, as a sentence that daemons of every version can show. What it says is read again in this
-//! file alone, beside those who write it.
+//! The newest change of the cluster state, as a sentence that daemons of every version can show.
 
 use crate::Record;
 use alloc::format;
@@ -17,26 +16,14 @@ pub struct Change {
     pub text: String,
 }
 
-const MOVED: &str = " moved to ";
-const STOPPED: &str = " stopped on ";
-
 /// A group got a node.
 pub(crate) fn moved(group: &GroupId, node: &NodeName, reason: &str) -> String {
-    format!("{group}{MOVED}{node}: {reason}")
+    format!("{group} moved to {node}: {reason}")
 }
 
 /// A group lost its node.
 pub(crate) fn stopped(group: &GroupId, node: &NodeName, reason: &str) -> String {
-    format!("{group}{STOPPED}{node}: {reason}")
-}
-
-impl Change {
-    /// The group that got a node or lost it, and why; none: it was something else.
-    pub fn placed(&self) -> Option<(&str, &str)> {
-        let (group, rest) = [MOVED, STOPPED].into_iter().find_map(|done| self.text.split_once(done))?;
-        let (_, reason) = rest.split_once(": ")?;
-        Some((group, reason))
-    }
+    format!("{group} stopped on {node}: {reason}")
 }
 
 impl Record {

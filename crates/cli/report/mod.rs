@@ -85,7 +85,7 @@ fn add_timeline(socket: &Path, archive: &mut Archive) {
             Vec::new()
         }
     };
-    let all = earlier::Wanted { last: None, subject: None, since: 0 };
+    let all = earlier::Wanted { last: None, subject: None, since: 0, hides_detail: false };
     let earlier = earlier::folder(socket).map(|folder| earlier::events(&folder, current.first(), &all));
     let events = earlier.unwrap_or_default().events.into_iter().chain(current);
     let events: Vec<_> = events.map(|event| serde_json::json!(event)).collect();

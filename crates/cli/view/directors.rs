@@ -18,7 +18,9 @@ pub(crate) fn join(status: &mut Status, directors: Vec<BalanceView>) {
     let rank = |health: &str| ["ok", "degraded", "failed"].iter().position(|known| *known == health).unwrap_or(2);
     let health = if is_lost { "failed" } else { "degraded" };
     if rank(health) > rank(&status.health) {
-        (status.health, status.summary) = (health.into(), text);
+        // While clients are still served, line 1 keeps saying so first.
+        status.summary = if is_lost { text } else { format!("{} {text}", status.summary) };
+        status.health = health.into();
     }
 }
 
@@ -111,12 +113,12 @@ mod tests {
     fn a_virtual_server_without_real_ones_is_a_failure() {
         use RealState::{Down, Drained, Held, Up};
         for (states, health, first) in [
-            (&[Up, Up][..], "ok", "all is well"),
-            (&[Up, Drained], "ok", "all is well"),
-            (&[Up, Down], "degraded", "A real server of 192.0.2.50:80 is out: 192.0.2.11:80."),
+            (&[Up, Up][..], "ok", "All is well."),
+            (&[Up, Drained], "ok", "All is well."),
+            (&[Up, Down], "degraded", "All is well. A real server of 192.0.2.50:80 is out: 192.0.2.11:80."),
             (&[Held, Down], "failed", "192.0.2.50:80 HAS NO REAL SERVER LEFT: nobody answers."),
         ] {
-            let mut status = Status { health: "ok".into(), summary: "all is well".into(), ..Status::default() };
+            let mut status = Status { health: "ok".into(), summary: "All is well.".into(), ..Status::default() };
             join(&mut status, director(states));
             assert_eq!((status.health.as_str(), status.summary.as_str()), (health, first));
             // What is worse stays the first thing to read.

@@ -57,12 +57,15 @@ fn details(node: &NodeView) -> Vec<String> {
     }
     if !node.unservable.is_empty() {
         lines.push(format!(
-            "{name}: cannot serve {} for want of carrier (cable or switch port)",
+            "{name}: cannot serve {}: its interface has no link (check the cable and the switch port)",
             node.unservable.join(", ")
         ));
     }
     if !node.lacks.is_empty() {
-        lines.push(format!("{name}: lacks {}: what needs it does not run there", node.lacks.join(", ")));
+        lines.push(format!(
+            "{name}: {} is not installed, so groups that need it cannot run there",
+            node.lacks.join(", ")
+        ));
     }
     if let Some((reached, of)) = node.pings
         && reached < of

@@ -2,7 +2,7 @@
 
 use crate::clock;
 use crate::page::{Look, Page};
-use hearth_control::{ServedView, Status};
+use hearth_control::{GroupView, ServedView, Status};
 
 /// Groups that are shown, the worst.
 const SHOWN: usize = 5;
@@ -48,7 +48,9 @@ pub(super) fn list(page: &mut Page, status: &Status, look: &Look) {
         status.served.iter().partition(|served| served.year < 1.0);
     down.sort_by(|one, other| one.year.total_cmp(&other.year));
     for served in down.iter().take(SHOWN) {
-        page.put(&format!("  * {}: {}{}", served.group, shares(served, status, look), last(served, look))).end();
+        let group = status.groups.iter().find(|group| group.id == served.group);
+        let label = group.map_or(&*served.group, GroupView::label);
+        page.put(&format!("  * {label}: {}{}", shares(served, status, look), last(served, look))).end();
     }
     let has_run = |id: &String| status.served.iter().any(|served| served.group == *id);
     let never: Vec<&str> = status.groups.iter().filter(|it| !has_run(&it.id)).map(|it| it.id.as_str()).collect();
@@ -90,7 +92,7 @@ fn since(window: Window, served: &ServedView, status: &Status, look: &Look) -> S
 
 fn last(served: &ServedView, look: &Look) -> String {
     let Some(outage) = served.outages.first() else { return String::new() };
-    let took = outage.took_ms.map_or_else(|| "not over".to_owned(), clock::span_ms);
+    let took = outage.took_ms.map_or_else(|| "ongoing".to_owned(), clock::span_ms);
     format!("; last outage {}, {took}: {}", clock::date(outage.from_ms, &look.zone), outage.cause)
 }
 

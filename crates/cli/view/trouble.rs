@@ -22,8 +22,7 @@ pub(crate) fn failures(page: &mut Page, status: &Status, look: &Look) {
     }
     page.heading("Failed Resource Actions:");
     for failure in &status.failures {
-        let code =
-            failure.code.map_or_else(|| "ended without an exit code".to_owned(), |code| format!("returned {code}"));
+        let code = failure.code.map_or_else(|| "failed".to_owned(), |code| format!("returned {code}"));
         let at = clock::date(failure.wall_ms, &look.zone);
         let often = if failure.count > 1 { format!(", {} times by now", failure.count) } else { String::new() };
         let ends =

@@ -159,6 +159,7 @@ mod tests {
             asked: Vec::new(),
             health: None,
             name: None,
+            standbys: None,
         }
     }
 
@@ -238,7 +239,8 @@ mod tests {
             event(12, 92_203, Some(11), "resource-started", "web"),
             event(13, 99_000, None, "resource-started", "web"),
         ];
-        let outages = vec![OutageView { from_ms: 1_020_000, took_ms: Some(72_203), cause: String::new() }];
+        let outages =
+            vec![OutageView { from_ms: 1_020_000, took_ms: Some(72_203), cause: String::new(), failover: None }];
         let served = ServedView { group: "ip".into(), since_ms: 0, day: 1.0, month: 1.0, year: 1.0, outages };
         let found = failovers(&events, &[group()], &[served]);
         assert_eq!(found[0].phases, [("detect", 2000), ("fence", 70_001), ("decide", 2), ("start", 200)]);

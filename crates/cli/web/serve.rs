@@ -286,6 +286,7 @@ mod tests {
             asked: Vec::new(),
             health: None,
             name: None,
+            standbys: None,
         };
         let groups = vec![
             group("10.0.0.5/24", "started", "a"),

@@ -91,7 +91,10 @@ pub struct TimelineEvent {
 pub struct Why {
     /// The resource or group.
     pub subject: String,
-    /// One sentence first.
+    /// The latest event that explains the present state; `None` if this run of the daemon has seen none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latest: Option<TimelineEvent>,
+    /// The present state and its reason.
     pub answer: String,
     /// Every node with what speaks for or against it, best first.
     pub nodes: Vec<WhyNode>,

@@ -2,6 +2,7 @@
 
 mod attribute;
 mod group;
+mod internal;
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -9,13 +10,14 @@ use serde::{Deserialize, Serialize};
 
 pub use attribute::*;
 pub use group::GroupHealth;
+pub use internal::InternalStatus;
 
 /// Everything that a status command shows. The first thing to look at is `summary`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Status {
     /// Version of this layout; rises only when a field changes its meaning.
     pub schema: u32,
-    /// One sentence: what matters most now.
+    /// Line 1 of `hearth status`: whether clients are served, what happened, and what to do.
     pub summary: String,
     /// `ok`, `degraded` (runs, but one fault away from an outage) or `failed` (something that should run does not).
     pub health: String,
@@ -71,6 +73,9 @@ pub struct Status {
     /// Virtual servers that the answering machine owns; whoever shows the status asks their directors.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub directors: Vec<crate::BalanceView>,
+    /// Facts that the controller passes to the runtime. Clients never receive them.
+    #[serde(skip)]
+    pub internal: InternalStatus,
 }
 
 /// Something whose monitors and recovery rest.
@@ -110,6 +115,18 @@ pub struct OutageView {
     pub took_ms: Option<u64>,
     /// Why the group did not run.
     pub cause: String,
+    /// The move that ended the outage, if a fault forced the group to another node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover: Option<FailoverView>,
+}
+
+/// The nodes between which a group failed over.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailoverView {
+    /// The node that had the fault.
+    pub from: String,
+    /// The node that took over.
+    pub to: String,
 }
 
 /// Fence devices, as this node sees them.
@@ -188,9 +205,6 @@ pub struct LastChange {
     pub wall_ms: u64,
     /// What.
     pub text: String,
-    /// The group that it gave a node or took from one, and why: for the daemon alone, people read the text.
-    #[serde(skip)]
-    pub placed: Option<(String, String)>,
 }
 
 /// One node.
@@ -207,6 +221,12 @@ pub struct NodeView {
     /// Whether an operator has put it into standby.
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     pub standby: bool,
+    /// Whether it is offline because hearthd was stopped cleanly.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub shut_down: bool,
+    /// Whether it is offline because its state disk is full, failing or hanging.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub cannot_write: bool,
     /// Whether it is this node.
     pub local: bool,
     /// Milliseconds since it was last heard; none for this node or never.
@@ -268,6 +288,9 @@ pub struct GroupView {
     /// The alias that `name::` gives it in haresources.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
+    /// Up to three nodes that could take the group over now; `None` for a clone instance, and from an older daemon.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standbys: Option<Vec<String>>,
 }
 
 /// One resource.

@@ -1,6 +1,7 @@
 //! The control socket: JSON lines, root and group haclient, bounded in every direction. Group hearth-view only looks.
 
 mod availability;
+mod state_disk;
 
 use crate::clock;
 use crate::hidden;
@@ -10,6 +11,7 @@ use hearth_control::{Reply, Request, TimelineEvent};
 use hearth_controller::Input;
 use hearth_types::Timestamp;
 use nix::unistd::{Gid, Group, Uid, User};
+use state_disk::StateDisk;
 use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
@@ -61,6 +63,7 @@ pub(crate) struct Askers {
     served: Arc<Mutex<Availability>>,
     /// Something happened that may change that.
     happened: Arc<Notify>,
+    state_disk: Arc<StateDisk>,
     /// The socket, and its number in the file system, to be taken away at an orderly end: one that is left says that this
     /// daemon died.
     socket: Arc<OnceLock<(PathBuf, u64)>>,
@@ -79,6 +82,7 @@ impl Default for Askers {
             door: permits(AT_THE_DOOR),
             served: Arc::default(),
             happened: Arc::default(),
+            state_disk: Arc::default(),
             socket: Arc::default(),
         }
     }
@@ -103,7 +107,8 @@ impl Askers {
     pub(crate) fn answer(&self, token: u64, mut reply: Box<Reply>, more: bool) {
         fill_in(&mut reply);
         if let Reply::Status { status } = &mut *reply {
-            status.served = self.served.lock().unwrap_or_else(PoisonError::into_inner).views(status.wall_ms);
+            self.add_history(status);
+            self.state_disk.add_warning(status);
         }
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let sent = waiting.get(&token).is_some_and(|client| client.try_send((reply, more)).is_ok());
@@ -264,6 +269,9 @@ impl Client {
                 return write(writer, &refused(&format!("{WATCHERS} clients watch already"), Some(help))).await;
             }
         };
+        if matches!(request, Request::Status | Request::Watch) {
+            self.askers.state_disk.measure().await;
+        }
         let _asking = self.askers.asking.acquire().await;
         let (token, mut answers) = self.askers.register();
         self.post.input(Input::Request { token, request, by: by.to_owned() });
@@ -370,7 +378,7 @@ fn fill_in(reply: &mut Reply) {
             }
         }
         Reply::Timeline { events: list, .. } => events(list),
-        Reply::Why { why } => events(&mut why.history),
+        Reply::Why { why } => why.history.iter_mut().chain(&mut why.latest).for_each(crate::history::stamp),
         Reply::State { .. } | Reply::Done { .. } | Reply::Refused { .. } | Reply::Overtaken | Reply::Failed { .. } => {}
     }
 }

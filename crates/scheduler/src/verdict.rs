@@ -279,9 +279,8 @@ fn on_standby(record: &Record, view: &Alive, name: &NodeName) -> Option<String> 
     ))
 }
 
+/// Returns the reason for a failure in parentheses, or nothing if the message is empty.
 fn said(message: &str) -> String {
-    match message.lines().rev().find(|line| !line.trim().is_empty()) {
-        Some(line) => format!(" ({})", line.trim()),
-        None => String::new(),
-    }
+    let reason = hearth_types::output::brief_failure(message);
+    if reason.is_empty() { reason } else { format!(" ({reason})") }
 }

@@ -18,6 +18,7 @@ pub mod fence;
 mod name;
 pub mod node;
 pub mod op;
+pub mod output;
 pub mod resource;
 pub mod slip;
 pub mod table;

@@ -32,6 +32,7 @@ use crate::operation::span;
 use crate::process::census::{self, names};
 use crate::process::{self, Ending, Finished, Invocation, Kin, Life};
 use doubt::Doubt;
+use hearth_types::output::{OUTPUT_SEPARATOR, REPEATED_REASON, reason_line};
 use hearth_types::{OpAction, OpOutcome, OpRequest, ResourceSpec, ScriptName};
 use service::{Service, Snapshot};
 use state::Unit;
@@ -452,11 +453,19 @@ impl Call<'_> {
     }
 }
 
-/// `; it said: ...`, or nothing.
-fn quoted(said: &str) -> String {
-    match said.is_empty() {
-        true => "; it said nothing".to_string(),
-        false => format!("; it said: {said}"),
+/// Returns a script's output as the end of a message. The cluster state keeps only the end of a long message, so a reason that
+/// is further up is repeated there.
+fn quoted(output: &str) -> String {
+    const ALWAYS_KEPT: usize = 400;
+    if output.is_empty() {
+        return "; it said nothing".to_string();
+    }
+    let reason = reason_line(output);
+    let is_kept = output.rfind(&reason).map_or(output.len(), |at| output.len() - at) <= ALWAYS_KEPT;
+    if is_kept {
+        format!("{OUTPUT_SEPARATOR}{output}")
+    } else {
+        format!("{OUTPUT_SEPARATOR}{output}\n{REPEATED_REASON}{reason}")
     }
 }
 

@@ -142,31 +142,20 @@ pub(crate) fn maintenance_views(cluster: &Cluster) -> Vec<MaintenanceView> {
     cluster.ledger().record().into_iter().flat_map(orders).map(view).collect()
 }
 
-/// The first line of status says it: nothing else tells why a service that is down stays down.
-pub(crate) fn with_maintenance(cluster: &Cluster, (health, text): (&'static str, String)) -> (&'static str, String) {
-    let found = cluster.ledger().record().and_then(|record| {
-        let (subject, order) = orders(record).next()?;
-        Some((subject, order, orders(record).count() - 1))
-    });
-    let degraded = if health == "ok" { "degraded" } else { health };
-    let Some((subject, order, more)) = found else {
-        return match cluster.first_unmanaged() {
-            Some(unmanaged) => (degraded, format!("{text} {}", unmanaged.sentence())),
-            None => (health, text),
-        };
+/// Returns the sentence about maintenance for line 1 of the status. Nothing else explains why a service that is down stays down.
+pub(crate) fn maintenance_notice(cluster: &Cluster) -> Option<String> {
+    let record = cluster.ledger().record()?;
+    let Some((subject, order)) = orders(record).next() else {
+        return cluster.first_unmanaged().map(|unmanaged| unmanaged.sentence());
     };
+    let more = orders(record).count() - 1;
     let what = match (&subject, more) {
-        (MaintenanceSubject::All, _) => "In maintenance".to_owned(),
+        (MaintenanceSubject::All, _) => "The cluster is in maintenance".to_owned(),
         (named, 0) => format!("{named} is in maintenance"),
         (named, more) => format!("{named} and {more} more are in maintenance"),
     };
-    let (since, way) = (since(order), way_out(if more > 0 { &MaintenanceSubject::All } else { &subject }));
-    // What follows from it alone need not say so, too.
-    let because = [format!(": {what}."), ": it is in maintenance.".to_owned()];
-    let short = because.iter().find_map(|because| text.strip_suffix(because.as_str()));
-    let text = short.map_or_else(|| text.clone(), |text| format!("{text}."));
-    let text = format!("{text} {what}{since}, neither monitored nor recovered; {way} ends it.");
-    (degraded, text)
+    let (since, command) = (since(order), way_out(if more > 0 { &MaintenanceSubject::All } else { &subject }));
+    Some(format!("{what}{since}, without monitoring or recovery. Run {command} to end it."))
 }
 
 /// What is meant, and what is said when it is done; else the answer, as where there is nothing to do.

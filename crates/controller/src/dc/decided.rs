@@ -31,6 +31,7 @@ impl Dc {
             return;
         }
         tell_entry(cluster, fx, now, entry);
+        self.stop_reasons.record(now, entry);
         self.count_flaps(cluster, fx, now, entry);
     }
 }

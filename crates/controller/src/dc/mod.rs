@@ -7,6 +7,7 @@ pub(crate) mod flap_damping;
 pub(crate) mod last_resort;
 pub(crate) mod node_loss;
 pub(crate) mod plans;
+mod stop_reasons;
 
 use crate::Severity;
 use crate::cluster::Cluster;
@@ -14,6 +15,7 @@ use crate::cluster::address_names::spelt_out;
 use crate::dc::failure_expiry::FailureAges;
 use crate::dc::flap_damping::FlapDamping;
 use crate::dc::plans::Plans;
+use crate::dc::stop_reasons::StopReasons;
 use crate::effects::Effects;
 use crate::epoch::EpochState;
 use crate::epoch::voters::without_a_vote;
@@ -41,6 +43,8 @@ pub(crate) struct Dc {
     /// How many placements the driver was asked for.
     #[serde(default)]
     placements: u64,
+    #[serde(default, skip_serializing_if = "StopReasons::is_empty")]
+    stop_reasons: StopReasons,
     /// What is still to be planned.
     #[serde(skip)]
     plans: Plans,
@@ -54,6 +58,10 @@ impl Dc {
 
     pub(crate) fn flaps(&self) -> &FlapDamping {
         &self.flaps
+    }
+
+    pub(crate) fn stop_reasons(&self) -> &StopReasons {
+        &self.stop_reasons
     }
 
     pub(crate) fn plans(&self) -> &Plans {

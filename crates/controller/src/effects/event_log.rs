@@ -27,7 +27,7 @@ const FACTS: [&str; 8] = [
 ];
 
 /// The way from the silence of a node to what frees its groups. Each step follows from the one before, and is a fact.
-const LOSS: [&str; 9] = [
+pub(crate) const LOSS: [&str; 9] = [
     "node-died",
     "fence-ordered",
     "fenced-in-part",

@@ -3,9 +3,10 @@
 use crate::admin::maintenance;
 use crate::cluster::Cluster;
 use crate::fencing::Fencing;
-use crate::report::health::assess_health;
+use crate::report::health::{assess_health, clone_role};
 use crate::report::is_silent;
-use crate::report::summary::out_of_reach;
+use crate::report::latest_event::latest_event;
+use crate::report::risk::has_spare_vote;
 use crate::report::view::View;
 use crate::requests::names::find;
 use crate::resources::Resources;
@@ -13,7 +14,11 @@ use hearth_cib::{Assignment, MemberState, Record, ResourceState};
 use hearth_control::{GroupView, Reply, ResourceView, Why, WhyNode};
 use hearth_executor::LocalState;
 use hearth_scheduler::{Demand, Placement, Plan};
+use hearth_types::output::brief_failure;
 use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId, ResourceSpec};
+
+/// The most nodes in [`GroupView::standbys`], so that the status of a large cluster stays small.
+const STANDBYS_SHOWN: usize = 3;
 
 /// Why a group does not run.
 struct Told {
@@ -159,15 +164,18 @@ impl View<'_> {
 
     pub(super) fn group_views(&self, record: Option<&Record>, plan: &Plan) -> Vec<GroupView> {
         let Some(record) = record else { return Vec::new() };
+        let can_fail_over = self.cluster.has_quorum() && has_spare_vote(self.cluster);
         let view = |(group, placement): (&GroupSpec, &Placement)| {
+            let standbys = placement.alternatives.iter().filter(|other| other.could_run && can_fail_over);
+            let standbys = standbys.take(STANDBYS_SHOWN).map(|other| other.node.to_string());
             let (assignment, placement) = (record.assignments.get(&group.id), Some(placement));
             let state = group_state(self.resources, self.cluster, record, group, placement);
             let waits = group.resources.iter().find_map(|it| self.resources.waiting().get(&it.id));
             let reason = match (state, blocked(placement)) {
                 ("started", _) => reason_now(assignment, placement),
                 (state, blocked) => {
-                    let why =
-                        blocked.or(waits.map(|why| Told::plain(why))).unwrap_or_else(|| planned(assignment, placement));
+                    let why = blocked.or(waits.map(|why| Told::plain(why)));
+                    let why = why.unwrap_or_else(|| unblocked(record, group, state, placement));
                     with_way_out(self.fencing, self.cluster, record, group, state, why)
                 }
             };
@@ -181,6 +189,7 @@ impl View<'_> {
                 asked: nodes_asked(record, &group.id),
                 health: None,
                 name: self.cluster.config().names.get(&group.id).cloned(),
+                standbys: clone_role(group).is_none_or(|(_, is_role)| is_role).then(|| standbys.collect()),
             }
         };
         let mut views: Vec<GroupView> = record.model.groups.iter().zip(&plan.placements).map(view).collect();
@@ -211,18 +220,14 @@ impl View<'_> {
         let reason = reason_now(assignment, placement);
         let waits =
             group.resources.iter().find_map(|it| self.resources.waiting().get(&it.id)).map(|why| Told::plain(why));
-        let why = || blocked(placement).unwrap_or_else(|| planned(assignment, placement));
+        let why = || blocked(placement).unwrap_or_else(|| unblocked(record, group, state, placement));
         let is_state = if state == "failed" { "has failed".to_owned() } else { format!("is {state}") };
-        let answer = match (
-            out_of_reach(self.epoch, self.cluster, self.lease.is_isolated(), record, group),
-            assignment,
-            state,
-        ) {
-            (Some(text), _, _) => format!("{text}."),
+        let answer = match (self.out_of_reach(record, group, group.id.as_str()), assignment, state) {
+            (Some(text), _, _) => text,
             (None, Some(assignment), "started") => {
                 let limited = blocked(placement).filter(|_| record.limits.contains_key(&group.id));
                 let limited = limited.map(|it| format!(" Part of it is stopped: {}.", it.why)).unwrap_or_default();
-                format!("{} runs on {}: {reason}.{limited}", group.id, assignment.node)
+                format!("{} is running on {}: {reason}.{limited}", group.id, assignment.node)
             }
             (None, Some(assignment), state) => {
                 let why = waits.unwrap_or_else(why);
@@ -247,8 +252,13 @@ impl View<'_> {
         }
         let mut subjects: Vec<&str> = vec![group.id.as_str()];
         subjects.extend(group.resources.iter().map(|it| it.id.as_str()));
-        let history = self.fx.events.chain(&subjects).iter().map(Into::into).collect();
-        Why { subject: name.to_owned(), answer, nodes, history }
+        let history = self.fx.events.chain(&subjects);
+        let mut holders = group.resources.iter().flat_map(|member| record.active_nodes(&member.id));
+        let silent = holders.find(|node| state == "blocked" && is_silent(self.cluster, node));
+        let of_node = silent.map(|node| self.fx.events.select(Some(node.as_str()), None)).unwrap_or_default();
+        let death = of_node.iter().rfind(|event| event.name == "node-died");
+        let latest = latest_event(&history, &subjects, death).map(Into::into);
+        Why { subject: name.to_owned(), latest, answer, nodes, history: history.iter().map(Into::into).collect() }
     }
 }
 
@@ -258,10 +268,21 @@ fn blocked(placement: Option<&Placement>) -> Option<Told> {
     Some(Told { why: placement.blocked.clone()?, says_way_out: placement.says_way_out })
 }
 
-/// Why a group is where it is, or nowhere.
-fn planned(assignment: Option<&Assignment>, placement: Option<&Placement>) -> Told {
-    let says_way_out = placement.is_some_and(|placement| placement.says_way_out);
-    Told { why: reason_now(assignment, placement), says_way_out }
+/// Returns why a group is not running although its plan is waiting for nothing. A failure on its node explains that better
+/// than the reason for its placement.
+fn unblocked(record: &Record, group: &GroupSpec, state: &str, placement: Option<&Placement>) -> Told {
+    let assignment = record.assignments.get(&group.id);
+    let failures = record.failures.iter().filter(|((id, node, _), _)| {
+        assignment.is_some_and(|it| it.node == *node) && group.resources.iter().any(|member| member.id == *id)
+    });
+    let why = match (state, assignment, failures.max_by_key(|(_, failure)| failure.index)) {
+        ("failed" | "blocked", _, Some(((id, node, action), failure))) => {
+            format!("the {action} of {id} failed on {node} ({})", brief_failure(&failure.message))
+        }
+        ("failed", Some(assignment), None) => format!("a resource has just failed on {}", assignment.node),
+        _ => reason_now(assignment, placement),
+    };
+    Told { why, says_way_out: placement.is_some_and(|placement| placement.says_way_out) }
 }
 
 /// Why a group is where it is, or nowhere. While it is about to move, the plan speaks of the next node.
@@ -284,7 +305,7 @@ fn with_hands(record: &Record, group: &GroupSpec, state: &str, told: Told) -> St
         if record.nodes.get(node).is_some_and(|known| known.watchdog_ms.is_some()) {
             return format!("{why}; it moves by itself once the watchdog of {node} must have reset it");
         }
-        return format!("{why}. If {node} is off: `hearth node confirm-off {node}`; if not: start hearthd there");
+        return format!("{why}. If {node} is off, run `hearth node confirm-off {node}`; otherwise start hearthd there");
     }
     let of_group = |id: &ResourceId| group.resources.iter().any(|member| &member.id == id);
     let failed = |wanted: OpAction, count: u32| {
@@ -299,7 +320,7 @@ fn with_hands(record: &Record, group: &GroupSpec, state: &str, told: Told) -> St
     };
     match (state, failed(OpAction::Stop, 1)) {
         ("blocked" | "stopping" | "stopped", Some((id, node))) => {
-            return format!("{why}; stop {id} on {node} yourself, then `hearth clear {id}`");
+            return format!("{why}. Stop {id} on {node} yourself, then run `hearth clear {id}`");
         }
         ("failed" | "stopped" | "blocked", _) => {}
         _ => return why,
@@ -307,7 +328,7 @@ fn with_hands(record: &Record, group: &GroupSpec, state: &str, told: Told) -> St
     match failed(OpAction::Start, 1).or_else(|| failed(OpAction::Monitor, hearth_scheduler::MONITOR_FAILURES)) {
         // It says so already where people wanted to look first.
         Some(_) if says_way_out => why,
-        Some((id, _)) => format!("{why}; fix {id}, then `hearth clear {id}`"),
+        Some((id, _)) => format!("{why}. Fix {id}, then run `hearth clear {id}`"),
         None => why,
     }
 }

@@ -3,7 +3,10 @@
 mod answers;
 pub(crate) mod groups;
 mod health;
+mod latest_event;
 mod nodes;
+mod outage;
+mod risk;
 mod summary;
 pub(crate) mod view;
 
@@ -11,10 +14,13 @@ use crate::admin::maintenance::maintenance_views;
 use crate::cluster::Cluster;
 use crate::epoch::evidence::policy;
 use crate::lease::disk_claim::note_counted_on;
+use crate::report::summary::Headline;
 use crate::report::view::View;
 use hearth_cib::{Failure, Record};
-use hearth_control::{EpochStatus, FailureView, LastChange, PingView, Status};
+use hearth_control::{EpochStatus, FailureView, InternalStatus, LastChange, PingView, Status};
+use hearth_graph::NodeCheck;
 use hearth_types::{NodeName, OpAction, ResourceId, Timestamp};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Layout of [`Status`]; rises only when a field changes its meaning.
@@ -33,6 +39,21 @@ fn ping_views(cluster: &Cluster, now: Timestamp) -> Vec<PingView> {
         heard_ms: age.map(|age| age.as_millis() as u64),
     };
     cluster.connectivity().targets(now, deadping).into_iter().map(view).collect()
+}
+
+/// Returns the value of [`InternalStatus::failed_checks`].
+fn failed_checks(cluster: &Cluster) -> BTreeMap<String, Vec<(String, String)>> {
+    let mut failed: BTreeMap<String, Vec<(String, String)>> = BTreeMap::new();
+    let Some(record) = cluster.record() else { return failed };
+    for (group, checks) in cluster.graph().checks() {
+        for NodeCheck { attribute, .. } in checks {
+            let fails = |node: &&NodeName| NodeCheck::result(record.attribute(node, attribute)) == Some(false);
+            for node in record.node_order.iter().filter(fails) {
+                failed.entry(group.to_string()).or_default().push((node.to_string(), attribute.clone()));
+            }
+        }
+    }
+    failed
 }
 
 impl View<'_> {
@@ -68,7 +89,6 @@ impl View<'_> {
             last_change: record.and_then(|record| record.last_change.as_ref()).map(|change| LastChange {
                 wall_ms: self.requests.changed_at(change.index).map_or(0, |at| at.0 / 1_000_000),
                 text: change.text.clone(),
-                placed: change.placed().map(|(group, reason)| (group.to_owned(), reason.to_owned())),
             }),
             nodes: self.cluster.config().cluster.nodes.iter().map(|name| self.node_view(now, name)).collect(),
             resources: self.resource_views(record, &plan),
@@ -82,9 +102,16 @@ impl View<'_> {
             groups,
             ..Status::default()
         };
-        let (health, summary) = self.summary(now, &status, &plan);
-        status.health = health;
-        status.summary = summary;
+        let Headline { health, service, details, .. } = self.summary(now, &status, &plan);
+        status.health = health.to_owned();
+        status.summary = details.iter().fold(service.clone(), |text, sentence| format!("{text} {sentence}"));
+        status.internal = InternalStatus {
+            service,
+            details,
+            stop_reasons: self.dc.stop_reasons().recent(now),
+            is_reconfigured: self.dc.stop_reasons().is_reconfigured(now),
+            failed_checks: failed_checks(self.cluster),
+        };
         status
     }
 

@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::effects::refused;
 use hearth_cib::Record;
 use hearth_control::Reply;
-use hearth_types::{GroupSpec, ResourceSpec};
+use hearth_types::{GroupSpec, NodeName, ResourceSpec};
 
 /// What a name stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +52,10 @@ fn find_by_id<'a>(record: &'a Record, name: &str) -> Result<Named<'a>, Reply> {
                 return Err(refused(reason, Some("write more of its name"), false));
             }
         }
+    }
+    if record.nodes.contains_key(&NodeName::new(name)) {
+        let help = format!("to move everything off that node and keep it empty, run `hearth node standby {name}`");
+        return Err(refused(format!("`{name}` is a node, not a group or resource"), Some(&help), false));
     }
     let known: Vec<&str> = record.model.groups.iter().map(|group| group.id.as_str()).collect();
     let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };

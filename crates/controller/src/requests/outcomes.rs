@@ -191,8 +191,8 @@ fn failed_start(record: &Record, group: &GroupSpec, goal: &Goal) -> Option<Strin
     let failed = |((resource, node, action), failure): (&(ResourceId, NodeName, OpAction), &Failure)| {
         let there = *action == OpAction::Start && goal.is_met_by(node, Some(group));
         let of_group = group.resources.iter().any(|member| member.id == *resource);
-        let said = failure.message.lines().rev().find(|line| !line.trim().is_empty());
-        let said = said.map(|line| format!(": {}", line.trim())).unwrap_or_default();
+        let reason = hearth_types::output::brief_failure(&failure.message);
+        let said = if reason.is_empty() { reason } else { format!(": {reason}") };
         (there && of_group).then(|| (failure.index, format!("{resource} could not start on {node}{said}")))
     };
     record.failures.iter().filter_map(failed).max().map(|(_, text)| text)

@@ -5,15 +5,18 @@
 //! been down since the node last looked, as after a power cut of all. What other nodes saw meanwhile they tell it, also when
 //! it was only frozen.
 
+mod cause;
+mod failover;
 mod shared;
 
 use super::{Askers, hidden};
 use crate::messages::Post;
 use crate::{clock, vault};
-use hearth_control::{GroupHealth, GroupView, OutageView, Reply, Request, ServedView, Status};
+use cause::{Diagnosis, Evidence, FailureCounts};
+use hearth_control::{FailoverView, GroupHealth, GroupView, OutageView, Reply, Request, ServedView, Status};
 use hearth_controller::Input;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -42,26 +45,46 @@ impl Askers {
         self.served.lock().unwrap_or_else(PoisonError::into_inner).paused(begins);
     }
 
+    /// Updates the history from a status, and adds the availability figures and the latest failover to it. Every status passes
+    /// through here, so none shows a group on its new node without the failover.
+    pub(super) fn add_history(&self, status: &mut Status) {
+        let mut served = self.served.lock().unwrap_or_else(PoisonError::into_inner);
+        if !is_member(status) {
+            served.has_looked = false;
+        } else if !served.is_paused {
+            served.is_unsaved |= served.look(status);
+        }
+        status.served = served.views(status.wall_ms);
+        if let Some(sentence) = served.describe_failover(status, jiff::tz::TimeZone::system) {
+            let rest = status.internal.details.iter().map(String::as_str);
+            let sentences: Vec<&str> = [&*status.internal.service, &sentence].into_iter().chain(rest).collect();
+            status.summary = sentences.join(" ");
+        }
+    }
+
     /// Watches the groups for as long as the daemon runs, and writes down in its state folder how much of the time they were
     /// served. It asks only after an event: a watcher would keep a node at rest from its rest.
     pub(crate) async fn watch_availability(self, post: Post, folder: PathBuf) {
         *self.served.lock().unwrap_or_else(PoisonError::into_inner) = Availability::open(&folder);
+        self.state_disk.directory.get_or_init(|| folder.clone());
         loop {
             let is_due = tokio::time::timeout(REST, self.happened.notified()).await.is_err();
+            if is_due {
+                self.state_disk.measure().await;
+            }
             let (token, mut answer) = self.register();
             post.input(Input::Request { token, request: Request::Status, by: "hearthd".into() });
             let told = tokio::time::timeout(REST, answer.recv()).await;
             self.forget(token);
             let Ok(Some((reply, _))) = told else { continue };
             let Reply::Status { status } = *reply else { continue };
-            // Before it takes part a node knows nothing of the others.
-            if status.nodes.iter().any(|node| node.local && node.online) {
+            if is_member(&status) {
                 let (text, told) = {
                     let mut served = self.served.lock().unwrap_or_else(PoisonError::into_inner);
                     if served.is_paused {
                         continue;
                     }
-                    let is_due = served.look(&status) || is_due;
+                    let is_due = std::mem::take(&mut served.is_unsaved) || is_due;
                     (is_due.then(|| served.text(clock::wall_ms(clock::now()))), served.tell(&status))
                 };
                 for request in told {
@@ -80,6 +103,11 @@ impl Askers {
     }
 }
 
+/// Returns true if the local node is a member. Otherwise it knows nothing about the other nodes.
+fn is_member(status: &Status) -> bool {
+    status.nodes.iter().any(|node| node.local && node.online)
+}
+
 /// One group, from when it first ran.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Served {
@@ -93,6 +121,9 @@ struct Served {
     /// There was an outage of which nodes that were off do not know.
     #[serde(skip)]
     is_untold: bool,
+    /// The diagnosis of the last outage, while later facts may still add to it.
+    #[serde(skip)]
+    diagnosis: Option<Diagnosis>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -101,6 +132,8 @@ struct Outage {
     /// None: it goes on.
     to_ms: Option<u64>,
     cause: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    failover: Option<FailoverView>,
 }
 
 /// Where a group runs.
@@ -111,39 +144,26 @@ enum Place {
 }
 
 impl Place {
-    /// None: its own node does not know yet.
-    fn of(group: &GroupView, status: &Status) -> Option<Place> {
+    /// Returns `None` if the group is among those that their node is still `probing`.
+    fn of(group: &GroupView, probing: &BTreeSet<&str>) -> Option<Place> {
         if let ("started", Some(node)) = (&*group.state, &group.node) {
             return Some(Place::On(node.clone()));
         }
-        let is_online = |name: &String| status.nodes.iter().any(|node| node.name == *name && node.online);
-        let asked = status.resources.iter().any(|resource| {
-            resource.group == group.id && resource.state == "unknown" && resource.node.as_ref().is_some_and(is_online)
-        });
-        (!asked).then_some(Place::Nowhere)
+        (!probing.contains(&*group.id)).then_some(Place::Nowhere)
     }
 }
 
-/// Why a group does not run any more: the newest decision, if that was to take it from its node, or what has just failed of
-/// it; none: neither. Its own reason speaks of what it waits for, or of why it is on its node.
-fn cause_of(status: &Status, group: &GroupView) -> Option<String> {
-    let moved = || {
-        let (placed, reason) = status.last_change.as_ref()?.placed.as_ref()?;
-        (*placed == group.id).then(|| reason.clone())
-    };
-    let since = status.wall_ms.saturating_sub(REST.as_millis() as u64);
-    let mut failures =
-        status.failures.iter().filter(|it| it.wall_ms >= since && group.resources.contains(&it.resource));
-    match failures.next() {
-        Some(failure) => Some(format!("the {} of {} failed on {}", failure.action, failure.resource, failure.node)),
-        None => moved(),
-    }
+/// Returns the groups with a member whose state on an online node is not known yet.
+fn probing_groups(status: &Status) -> BTreeSet<&str> {
+    let is_online = |name: &String| status.nodes.iter().any(|node| node.name == *name && node.online);
+    let unknown = status.resources.iter().filter(|it| it.state == "unknown" && it.node.as_ref().is_some_and(is_online));
+    unknown.map(|resource| resource.group.as_str()).collect()
 }
 
 impl Served {
     /// Stops counting for an instance that its clone does not need, and keeps its history. Returns true if an outage ended.
     fn suspend(&mut self, now_ms: u64) -> bool {
-        self.seen = None;
+        (self.seen, self.diagnosis) = (None, None);
         let open = self.outages.last_mut().filter(|outage| outage.to_ms.is_none());
         open.map(|outage| outage.to_ms = Some(now_ms.max(outage.from_ms))).is_some()
     }
@@ -171,6 +191,12 @@ pub(crate) struct Availability {
     /// From when to when it saw nothing.
     #[serde(skip)]
     blind: Option<(u64, u64)>,
+    /// The failures in the previous status.
+    #[serde(skip)]
+    failures: FailureCounts,
+    /// True if the file lacks a change.
+    #[serde(skip)]
+    is_unsaved: bool,
 }
 
 impl Availability {
@@ -191,7 +217,8 @@ impl Availability {
         // A clock that was set back changes nothing.
         let before = self.seen_ms.min(now_ms);
         let known = self.groups.len();
-        self.groups.retain(|id, _| status.groups.iter().any(|group| group.id == *id));
+        let configured: BTreeSet<&String> = status.groups.iter().map(|group| &group.id).collect();
+        self.groups.retain(|id, _| configured.contains(id));
         let mut changed = self.groups.len() != known;
         let is_back = !std::mem::replace(&mut self.has_looked, true);
         let is_missed = status.nodes.iter().any(|node| !node.online);
@@ -200,13 +227,13 @@ impl Availability {
             let node = status.nodes.iter().find(|node| node.name == *name);
             now_ms.saturating_sub(node.and_then(|node| node.heard_ms).unwrap_or(0))
         };
-        let lost = |name: &String| status.nodes.iter().any(|node| node.name == *name && !node.online && !node.local);
+        let (probing, evidence) = (probing_groups(status), Evidence::collect(status, &mut self.failures));
         for group in &status.groups {
             if group.health == Some(GroupHealth::Spare) {
                 changed |= self.groups.get_mut(&group.id).is_some_and(|served| served.suspend(now_ms));
                 continue;
             }
-            let Some(place) = Place::of(group, status) else { continue };
+            let Some(place) = Place::of(group, &probing) else { continue };
             let Some(served) = self.groups.get_mut(&group.id) else {
                 if place != Place::Nowhere {
                     let served = Served { since_ms: now_ms, seen: Some(place), ..Served::default() };
@@ -218,25 +245,28 @@ impl Availability {
             let is_down = served.outages.last().is_some_and(|last| last.to_ms.is_none());
             // That it runs somewhere says nothing of the time in which nobody looked.
             let old = served.seen.replace(place.clone()).filter(|_| !is_back || place == Place::Nowhere);
-            let cause = match &old {
-                Some(Place::On(node)) if lost(node) => Some(format!("{node} was not heard any more")),
-                _ => cause_of(status, group),
+            let old_node = match &old {
+                Some(Place::On(node)) => Some(node.clone()),
+                _ => None,
             };
-            let (from_ms, to_ms) = match (old, place) {
-                (Some(old), new) if old == new => continue,
-                (None, Place::On(_)) if is_down => (before, Some(before)),
-                (None, Place::On(_)) => continue,
-                (None, Place::Nowhere) => (before, None),
-                // It was served on both sides of a split, or moved faster than anybody looked.
-                (Some(Place::On(old)), Place::On(_)) if cause.is_none() && heard(&old) == now_ms => continue,
-                (Some(Place::On(old)), Place::On(_)) => (heard(&old), Some(now_ms)),
-                (Some(Place::On(old)), Place::Nowhere) => (heard(&old), None),
-                (Some(Place::Nowhere), _) => (now_ms, Some(now_ms)),
+            let diagnose = || evidence.diagnose(group, old_node.clone());
+            let span = match (old, place) {
+                (Some(old), new) if old == new => None,
+                (None, Place::On(_)) if is_down => Some((before, Some(before))),
+                (None, Place::On(_)) => None,
+                (None, Place::Nowhere) => Some((before, None)),
+                // It was served on both sides of a split.
+                (Some(Place::On(old)), Place::On(_)) if heard(&old) == now_ms && !diagnose().0.is_explained() => None,
+                (Some(Place::On(old)), Place::On(_)) => Some((heard(&old), Some(now_ms))),
+                (Some(Place::On(old)), Place::Nowhere) => Some((heard(&old), None)),
+                (Some(Place::Nowhere), _) => Some((now_ms, Some(now_ms))),
             };
-            served.is_untold |= is_missed;
-            served.note(from_ms, to_ms, cause.unwrap_or_else(|| group.reason.clone()));
-            served.forget(now_ms);
-            changed = true;
+            if let Some((from_ms, to_ms)) = span {
+                served.is_untold |= is_missed;
+                served.note(from_ms, to_ms, diagnose);
+                served.forget(now_ms);
+            }
+            changed |= served.update_cause(&evidence, group) || span.is_some();
         }
         if is_back {
             self.blind = Some((before, now_ms));
@@ -271,12 +301,14 @@ pub(crate) fn save(folder: &Path, text: &str, seal: bool) -> std::io::Result<()>
 
 impl Served {
     /// Ends the outage that goes on, or adds one.
-    fn note(&mut self, from_ms: u64, to_ms: Option<u64>, cause: String) {
+    fn note(&mut self, from_ms: u64, to_ms: Option<u64>, diagnose: impl FnOnce() -> (Diagnosis, String)) {
         match self.outages.last_mut().filter(|last| last.to_ms.is_none()) {
             Some(last) => last.to_ms = to_ms.map(|to| to.max(last.from_ms)),
             None => {
                 let from_ms = from_ms.max(self.since_ms);
-                self.outages.push(Outage { from_ms, to_ms, cause });
+                let (diagnosis, cause) = diagnose();
+                self.diagnosis = Some(diagnosis);
+                self.outages.push(Outage { from_ms, to_ms, cause, failover: None });
             }
         }
     }
@@ -292,6 +324,7 @@ impl Served {
             from_ms: outage.from_ms,
             took_ms: outage.to_ms.map(|to| to.saturating_sub(outage.from_ms)),
             cause: outage.cause.clone(),
+            failover: outage.failover.clone(),
         };
         ServedView {
             group: group.to_owned(),

@@ -2,6 +2,7 @@
 
 mod agents;
 mod boot;
+mod catalog;
 mod environment;
 mod render;
 mod survey;
@@ -10,6 +11,7 @@ mod units;
 
 pub use agents::can_reload;
 pub use boot::hold_back;
+pub use catalog::{Agent, AgentInfo, AgentParameter, Catalog};
 pub use environment::System;
 pub(crate) use render::{NOT_STARTED, render_one};
 pub use render::{place, render};

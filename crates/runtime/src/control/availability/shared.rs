@@ -83,6 +83,7 @@ impl Served {
         if self.outages.iter().any(|own| *own == outage || (is_same(own) && own.to_ms.is_none())) {
             return false;
         }
+        self.diagnosis = self.diagnosis.take().filter(|_| self.outages.last().is_some_and(|last| last.from_ms > end));
         self.outages.retain(|own| !is_same(own));
         let place = self.outages.partition_point(|own| own.from_ms < outage.from_ms);
         self.outages.insert(place, outage);

@@ -1,7 +1,7 @@
 //! Availability figures across outages and restarts.
 
 use super::*;
-use hearth_control::{FailureView, LastChange, NodeView};
+use hearth_control::{FailureView, NodeView};
 
 const HOUR: u64 = DAY / 24;
 const BEGIN: u64 = 1_700_000_000_000;
@@ -18,6 +18,7 @@ fn at(hour: u64, state: &str, node: &str) -> Status {
         asked: Vec::new(),
         health: None,
         name: None,
+        standbys: None,
     };
     let web1 = NodeView {
         name: "web1".into(),
@@ -25,6 +26,8 @@ fn at(hour: u64, state: &str, node: &str) -> Status {
         online: false,
         unclean: false,
         standby: false,
+        shut_down: false,
+        cannot_write: false,
         local: false,
         heard_ms: Some(60_000),
         links: Vec::new(),
@@ -55,8 +58,8 @@ fn an_outage_counts_with_its_length_and_cause_and_over_a_restart() {
     assert!(served.look(&at(10, "started", "web2")));
     let view = &served.views(BEGIN + 100 * HOUR)[0];
     let took = HOUR + 60_000;
-    let cause = "web1 was not heard any more".into();
-    let outage = OutageView { from_ms: BEGIN + 10 * HOUR - took, took_ms: Some(took), cause };
+    let cause = "web1 stopped responding".into();
+    let outage = OutageView { from_ms: BEGIN + 10 * HOUR - took, took_ms: Some(took), cause, failover: None };
     assert_eq!(view.outages, [outage]);
     assert_eq!((view.day, view.month), (1.0, 1.0 - took as f64 / (100 * HOUR) as f64));
 }
@@ -96,39 +99,95 @@ fn a_group_that_was_served_all_the_time_had_no_outage() {
     assert_eq!(served.views(BEGIN + HOUR)[0].outages, []);
 }
 
-/// Harm: the list of outages says of a service that died why it had been on that machine.
+/// Returns a status in which both nodes are online and the group has the member `db`.
+fn healthy(seconds: u64, state: &str, node: &str) -> Status {
+    let mut status = at(0, state, node);
+    status.wall_ms += seconds * 1000;
+    status.groups[0].resources = vec!["db".into()];
+    let web1 = NodeView { online: true, state: "active".into(), heard_ms: Some(10), ..status.nodes[0].clone() };
+    status.nodes = vec![web1.clone(), NodeView { name: "web2".into(), ..web1 }];
+    status
+}
+
+fn with_failure(mut status: Status, action: &str, node: &str) -> Status {
+    status.failures.push(FailureView {
+        resource: "db".into(),
+        node: node.into(),
+        action: action.into(),
+        code: None,
+        message: "no licence\n failed!".into(),
+        count: 1,
+        wall_ms: status.wall_ms,
+        reported_ms: None,
+        forgotten_in_ms: None,
+    });
+    status
+}
+
+/// Returns the cause of the last outage and the sentence about a failover after these statuses.
+fn diagnosed(statuses: &[Status]) -> (String, Option<String>) {
+    let mut served = Availability::default();
+    for status in statuses {
+        served.look(status);
+    }
+    let last = statuses.last().unwrap();
+    (served.views(last.wall_ms)[0].outages[0].cause.clone(), served.describe_failover(last, || jiff::tz::TimeZone::UTC))
+}
+
+/// Harm: an outage is blamed on the reason for the group's placement, or a planned move is reported as a failover.
 #[test]
-fn an_outage_is_told_by_what_failed_or_was_decided() {
-    let cause = |change: &mut dyn FnMut(&mut Status)| {
-        let mut served = Availability::default();
-        served.look(&at(0, "started", "web2"));
-        let mut down = at(1, "starting", "web2");
-        down.groups[0].resources = vec!["db".into()];
+fn an_outage_names_its_cause_and_only_a_fault_makes_a_failover() {
+    type Change = fn(&mut Status);
+    let cases: [(Change, &str, bool); 9] = [
+        (|it| it.nodes[0].online = false, "web1 stopped responding", true),
+        (|it| it.nodes[0].unservable = vec!["db".into()], "web1 lost the network link for db", true),
+        (|it| (it.nodes[0].pings, it.nodes[1].pings) = (Some((0, 1)), Some((1, 1))), "web1 reached only 0 of 1", true),
+        (|it| it.nodes[0].cannot_write = true, "web1 could not write its state", true),
+        (|it| *it = with_failure(it.clone(), "monitor", "web1"), "db failed on web1 (no licence)", true),
+        (|it| (it.nodes[0].online, it.nodes[0].shut_down) = (false, true), "hearthd was stopped on web1", false),
+        (|it| it.nodes[0].standby = true, "web1 was put into standby", false),
+        (|it| it.groups[0].asked = vec!["web2".into()], "planned move", false),
+        (|it| it.internal.stop_reasons = [("web".into(), "failback".into())].into(), "failback", false),
+    ];
+    for (change, expected, is_failover) in cases {
+        let mut down = healthy(10, "stopping", "web1");
         change(&mut down);
-        served.look(&down);
-        served.views(down.wall_ms)[0].outages[0].cause.clone()
-    };
-    let decide = |status: &mut Status, group: &str, reason: &str| {
-        let placed = Some((group.into(), reason.into()));
-        status.last_change = Some(LastChange { wall_ms: 0, text: String::new(), placed });
-    };
-    assert_eq!(cause(&mut |status| decide(status, "web", "standby by root")), "standby by root");
-    assert_eq!(cause(&mut |status| decide(status, "website", "it is preferred")), "it is moved");
-    let fail = |status: &mut Status, ago_ms: u64| {
-        status.failures = vec![FailureView {
-            resource: "db".into(),
-            node: "web2".into(),
-            action: "monitor".into(),
-            code: None,
-            message: String::new(),
-            count: 1,
-            wall_ms: status.wall_ms - ago_ms,
-            reported_ms: None,
-            forgotten_in_ms: None,
-        }];
-    };
-    assert_eq!(cause(&mut |status| fail(status, 1000)), "the monitor of db failed on web2");
-    assert_eq!(cause(&mut |status| fail(status, HOUR)), "it is moved");
+        let (cause, failover) = diagnosed(&[healthy(0, "started", "web1"), down, healthy(20, "started", "web2")]);
+        assert!(cause.starts_with(expected), "{cause}");
+        let sentence = format!("Failed over from web1 to web2 at 22:13 UTC because {cause}.");
+        assert_eq!(failover, is_failover.then_some(sentence));
+    }
+}
+
+/// Harm: a failure that was recovered just before is blamed for a planned move.
+#[test]
+fn an_earlier_failure_is_not_the_cause() {
+    let [up, mut down] =
+        [healthy(0, "started", "web1"), healthy(5, "stopping", "web1")].map(|it| with_failure(it, "monitor", "web1"));
+    down.nodes[0].standby = true;
+    assert_eq!(diagnosed(&[up, down]).0, "web1 was put into standby");
+}
+
+/// Harm: the node sees its resource fail before the cluster state has the failure, and the cause stays unknown. Or the start
+/// then fails for hours, and the cause does not mention that.
+#[test]
+fn failures_that_are_reported_later_complete_the_cause() {
+    let crashed = |seconds| with_failure(healthy(seconds, "failed", "web1"), "monitor", "web1");
+    let broken = with_failure(crashed(60), "start", "web1");
+    let (cause, failover) =
+        diagnosed(&[healthy(0, "started", "web1"), healthy(10, "failed", "web1"), crashed(11), broken]);
+    assert_eq!(cause, "db failed on web1 (no licence), and then db failed to start on web1 (no licence)");
+    assert_eq!(failover, None);
+}
+
+/// Harm: line 1 reports a failover for a year, or drops it while the failed node is still down.
+#[test]
+fn a_failover_is_reported_for_a_day_or_while_its_node_is_offline() {
+    let later = |status: Status| diagnosed(&[at(0, "started", "web1"), at(1, "started", "web2"), status]).1;
+    let sentence = later(at(72, "started", "web2")).unwrap();
+    assert_eq!(sentence, "Failed over from web1 to web2 on Nov 14 at 23:13 UTC because web1 stopped responding.");
+    assert_eq!(later(healthy(72 * 3600, "started", "web2")), None);
+    assert!(later(healthy(7200, "started", "web1")).unwrap().starts_with("The last failover was from web1 to web2"));
 }
 
 /// web2 takes over from web1 in the first hour. Gives what it has seen, and what web1 finds when it is back.

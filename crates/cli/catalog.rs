@@ -1,0 +1,102 @@
+//! `hearth agents`: the agents on this node and their parameters, like `crm ra list` and `crm ra info`.
+
+use crate::page::{Look, Page, Tone, write_out};
+use crate::table;
+use crate::trouble::{Exit, Trouble};
+use clap::Args;
+use hearth_runtime::files::{Agent, AgentInfo, AgentParameter, Catalog};
+use serde_json::json;
+use std::path::PathBuf;
+
+#[derive(Debug, Args)]
+pub(crate) struct AgentsOptions {
+    /// An agent to describe, or a class or part of a name to search for [default: list all]
+    #[arg(value_name = "NAME")]
+    name: Option<String>,
+    /// Directory of ha.cf
+    #[arg(long, short, value_name = "DIR", default_value = "/etc/ha.d")]
+    directory: PathBuf,
+    /// Print it as JSON
+    #[arg(long, short)]
+    json: bool,
+}
+
+pub(crate) fn run(options: &AgentsOptions, look: &Look) -> Result<Exit, Trouble> {
+    let catalog = Catalog::new(&options.directory);
+    let name = options.name.as_deref().unwrap_or_default();
+    let without_class =
+        ["lsb:", "heartbeat:", "stonith:", "service:"].iter().find_map(|class| name.strip_prefix(class));
+    let text = match catalog.find(without_class.unwrap_or(name)) {
+        Some(agent) => {
+            let info = catalog.describe(&agent).map_err(|error| {
+                Trouble::new(Exit::Error, format!("cannot read the description of {}: {error}", agent.name))
+            })?;
+            if options.json { agent_json(&agent, &info) } else { agent_text(&agent, &info, look) }
+        }
+        None => {
+            let agents = search(&catalog, name)?;
+            if options.json { format!("{:#}\n", json!(agents)) } else { list_text(agents, look) }
+        }
+    };
+    write_out(&text)?;
+    Ok(Exit::Done)
+}
+
+/// Returns the agents whose class is `pattern` or whose name contains it.
+fn search(catalog: &Catalog, pattern: &str) -> Result<Vec<Agent>, Trouble> {
+    let lower = pattern.to_lowercase();
+    let mut agents = catalog.list();
+    let is_class = agents.iter().any(|agent| agent.class == lower);
+    agents.retain(|agent| {
+        let provider = if agent.class == "native" { "ocf:heartbeat:" } else { "" };
+        if is_class {
+            agent.class == lower
+        } else {
+            format!("{provider}{}", agent.name).to_lowercase().contains(&lower)
+        }
+    });
+    if agents.is_empty() {
+        return Err(Trouble::new(Exit::False, format!("no agent on this node matches `{pattern}`"))
+            .help("`hearth agents` lists all; a systemd unit is written systemd:NAME")
+            .help("the packages resource-agents and fence-agents provide more"));
+    }
+    Ok(agents)
+}
+
+fn location(agent: &Agent) -> String {
+    agent.path.as_ref().map_or_else(|| "built into hearthd".to_owned(), |path| path.display().to_string())
+}
+
+fn list_text(agents: Vec<Agent>, look: &Look) -> String {
+    let mut page = Page::new(look);
+    let row = |agent: Agent| {
+        let file = location(&agent);
+        [(agent.name, None), (agent.class.to_owned(), None), (file, Some(Tone::Dim))]
+    };
+    table::draw(&mut page, ["AGENT", "CLASS", "FILE"], agents.into_iter().map(row).collect());
+    page.text().to_owned()
+}
+
+fn agent_text(agent: &Agent, info: &AgentInfo, look: &Look) -> String {
+    let mut page = Page::new(look);
+    page.line(Tone::Head, &format!("{} ({}, {})", agent.name, agent.class, location(agent)));
+    for line in info.description.lines() {
+        page.put(line).end();
+    }
+    if !info.parameters.is_empty() {
+        let row = |parameter: &AgentParameter| {
+            let required = parameter.required.then(|| "(required)".to_owned());
+            let default = parameter.default.clone().or(required).unwrap_or_default();
+            [(parameter.name.clone(), None), (default, None), (parameter.description.clone(), None)]
+        };
+        page.end();
+        table::draw(&mut page, ["PARAMETER", "DEFAULT", "DESCRIPTION"], info.parameters.iter().map(row).collect());
+    }
+    page.text().to_owned()
+}
+
+fn agent_json(agent: &Agent, info: &AgentInfo) -> String {
+    let mut value = json!(agent);
+    (value["description"], value["parameters"]) = (json!(info.description), json!(info.parameters));
+    format!("{value:#}\n")
+}

@@ -1,0 +1,20 @@
+//! The part of a status that stays inside the daemon.
+
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// Facts from which the runtime, which has the wall clock and the outage history, completes a status.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct InternalStatus {
+    /// The first part of the summary: whether clients are served.
+    pub service: String,
+    /// The remaining sentences of the summary. The report of a failover goes before them.
+    pub details: Vec<String>,
+    /// The reason for each group that the cluster decided to stop or move within the last seconds, by group id.
+    pub stop_reasons: BTreeMap<String, String>,
+    /// True if the resource configuration changed within the last minute.
+    pub is_reconfigured: bool,
+    /// The failing node checks of each group as (node, check), by group id.
+    pub failed_checks: BTreeMap<String, Vec<(String, String)>>,
+}

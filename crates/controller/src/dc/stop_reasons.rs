@@ -1,0 +1,53 @@
+//! Remembers why the cluster stopped each group, which the cluster state forgets. The outage history needs it.
+
+use hearth_cib::Entry;
+use hearth_types::{GroupId, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// How long a decision can be the cause of an outage that begins.
+const DECISION_RELEVANT: Duration = Duration::from_secs(10);
+/// The same for a configuration change, whose restarts may have to wait for dependents.
+const CONFIGURATION_RELEVANT: Duration = Duration::from_secs(60);
+
+/// The latest decision to stop each group, and the latest configuration change.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct StopReasons {
+    groups: BTreeMap<GroupId, (Timestamp, String)>,
+    configured_at: Option<Timestamp>,
+}
+
+impl StopReasons {
+    /// Records an entry that was applied.
+    pub(crate) fn record(&mut self, now: Timestamp, entry: &Entry) {
+        match entry {
+            Entry::Batch(entries) => entries.iter().for_each(|entry| self.record(now, entry)),
+            Entry::Unassign { group, reason }
+            | Entry::Migrate { group, reason, .. }
+            | Entry::Limit { group, reason, from: Some(_) } => {
+                self.groups.insert(group.clone(), (now, reason.clone()));
+            }
+            Entry::Configure { .. } | Entry::Rewrite { .. } => {
+                self.groups.retain(|_, (at, _)| now.since(*at) < DECISION_RELEVANT);
+                self.configured_at = Some(now);
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the reasons of recent decisions by group id.
+    pub(crate) fn recent(&self, now: Timestamp) -> BTreeMap<String, String> {
+        let recent = self.groups.iter().filter(|(_, (at, _))| now.since(*at) < DECISION_RELEVANT);
+        recent.map(|(group, (_, reason))| (group.to_string(), reason.clone())).collect()
+    }
+
+    /// Returns true if the configuration changed recently.
+    pub(crate) fn is_reconfigured(&self, now: Timestamp) -> bool {
+        self.configured_at.is_some_and(|at| now.since(at) < CONFIGURATION_RELEVANT)
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == StopReasons::default()
+    }
+}

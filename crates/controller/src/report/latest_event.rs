@@ -1,0 +1,46 @@
+//! Chooses the event with which `hearth why` begins.
+
+use crate::Event;
+use crate::effects::event_log::LOSS;
+use std::time::Duration;
+
+/// Events that report a fault of a resource.
+const FAULTS: [&str; 6] =
+    ["start-failed", "stop-failed", "monitor-failed", "probe-failed", "migration-failed", "wire-answered"];
+/// Events that report a decision about a group.
+const DECISIONS: [&str; 3] = ["group-assigned", "group-unassigned", "group-limited"];
+/// The longest delay between a fault and a decision that it explains.
+const REACTION: Duration = Duration::from_secs(60);
+
+/// Returns the latest event that explains the state of a group.
+///
+/// `history` is the group's chain of events, oldest first, and `subjects` names the group and its members. A fault is preferred to
+/// the decision that it caused. `silent` is the death of the group's node, if that node has not been heard since.
+pub(super) fn latest_event<'a>(
+    history: &'a [Event],
+    subjects: &[&str],
+    silent: Option<&'a Event>,
+) -> Option<&'a Event> {
+    let own = || history.iter().rev().filter(|event| subjects.contains(&event.subject.as_str()));
+    let is = |event: &Event, names: &[&str]| names.contains(&event.name.as_str());
+    let latest = own().find(|event| is(event, &FAULTS) || is(event, &DECISIONS));
+    let Some(latest) = silent.or(latest) else { return own().next() };
+    if !is(latest, &DECISIONS) {
+        return Some(latest);
+    }
+    let cause = |event: &&Event| history.iter().find(|other| Some(other.id) == event.cause);
+    let Some(direct) = cause(&latest).filter(|direct| latest.at.since(direct.at) < REACTION) else {
+        return Some(latest);
+    };
+    // The log names the newest fault as the cause of any decision. If the group has been placed since, that fault is dealt with.
+    let is_handled = own().any(|event| event.name == "group-assigned" && direct.id < event.id && event.id < latest.id);
+    if is_handled {
+        Some(latest)
+    } else if is(direct, &LOSS) {
+        std::iter::successors(Some(direct), cause).take_while(|event| is(event, &LOSS)).last()
+    } else if is(direct, &FAULTS) && subjects.contains(&direct.subject.as_str()) {
+        Some(direct)
+    } else {
+        Some(latest)
+    }
+}

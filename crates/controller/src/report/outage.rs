@@ -1,0 +1,93 @@
+//! The headline of a cluster in which a group that should be running is down.
+
+use crate::report::health::root_cause;
+use crate::report::summary::{Headline, clause_about, refused_lately};
+use crate::report::view::View;
+use hearth_cib::Record;
+use hearth_control::{GroupHealth, GroupView, ResourceView, Status};
+use hearth_scheduler::Plan;
+use hearth_types::{GroupSpec, Timestamp};
+
+/// Returns the state of a group that is not started, naming the members that are missing if others are running.
+fn describe(group: &GroupView, status: &Status) -> String {
+    let is_wanted = |member: &&ResourceView| member.group == group.id && !member.disabled;
+    let (up, down): (Vec<_>, Vec<_>) =
+        status.resources.iter().filter(is_wanted).partition(|member| member.state == "started");
+    let down: Vec<&str> = down.iter().map(|member| member.id.as_str()).collect();
+    let (label, on) = (group.label(), group.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default());
+    match (group.state.as_str(), clause_about(&down, "down").filter(|_| !up.is_empty())) {
+        ("starting", Some(_)) => format!("{label} is starting{on} ({} is not running yet)", down[0]),
+        (state @ ("starting" | "stopping"), _) => format!("{label} is {state}{on}"),
+        (_, Some(missing)) => format!("{label} is only partly running{on} ({missing})"),
+        (_, None) => format!("{label} is down"),
+    }
+}
+
+/// Returns a sentence that counts the running groups, or `None` if only one group is wanted.
+fn count_running(status: &Status) -> Option<String> {
+    let wanted = status.groups.iter().filter(|group| group.is_wanted()).count();
+    let running = wanted - status.groups.iter().filter(|group| group.is_down()).count();
+    let verb = if running == 1 { "is" } else { "are" };
+    (wanted > 1).then(|| format!("{running} of {wanted} groups {verb} running."))
+}
+
+impl View<'_> {
+    /// Returns the headline if a wanted group is down or may be.
+    pub(super) fn outage(&self, now: Timestamp, status: &Status, plan: &Plan) -> Option<Headline> {
+        let cluster = self.cluster;
+        let record = cluster.ledger().record()?;
+        let mut groups = record.model.groups.iter().zip(&status.groups);
+        if let Some(text) = groups.find_map(|(group, view)| self.out_of_reach(record, group, view.label())) {
+            return Some(Headline::waiting(text).and(refused_lately(cluster, now)));
+        }
+        let down: Vec<&GroupView> = status.groups.iter().filter(|group| group.is_down()).collect();
+        let first = down.first()?;
+        if cluster.is_many() && !cluster.has_quorum() {
+            let text = format!("{} is down, and the cluster has no quorum to start it", first.label());
+            let headline = Headline::new("failed", format!("{text}: {}.", cluster.waits_for()));
+            return Some(headline.and(refused_lately(cluster, now)));
+        }
+        let position = |health| status.groups.iter().position(|group| group.health == Some(health));
+        let Some(worst) = position(GroupHealth::Failed).or_else(|| position(GroupHealth::Degraded)) else {
+            let first = down.iter().find(|group| group.state != "stopped").unwrap_or(first);
+            let headline = Headline::new("degraded", format!("{}.", describe(first, status)));
+            return Some(headline.and(count_running(status)).and(cluster.foreign_address_notes().pop()));
+        };
+        let health = if status.groups[worst].health == Some(GroupHealth::Failed) { "failed" } else { "degraded" };
+        let is_dead = |group: &&GroupView| matches!(group.health, Some(GroupHealth::Failed | GroupHealth::Degraded));
+        // Name the group that the others wait for: only its reason says what to do.
+        let worst = Some(root_cause(record, plan, worst)).filter(|at| is_dead(&&status.groups[*at])).unwrap_or(worst);
+        let (spec, worst) = (&record.model.groups[worst], &status.groups[worst]);
+        let others = status.groups.iter().filter(is_dead).filter(|group| group.id != worst.id);
+        let others: Vec<&str> = others.map(GroupView::label).collect();
+        // The notice about maintenance follows, and is the whole reason.
+        let service = match record.maintenance_of(&spec.id).is_some() && worst.state == "stopped" {
+            true => format!("{}.", describe(worst, status)),
+            false => format!("{}: {}.", describe(worst, status), worst.reason.trim_end_matches('.')),
+        };
+        let others = clause_about(&others, "also down").map(|clause| format!("{clause}."));
+        let is_any_running = status.groups.iter().any(|group| group.state == "started");
+        let headline = Headline::new(health, service).and(others).and(count_running(status).filter(|_| is_any_running));
+        Some(headline.and(super::risk::unwritable_nodes(status)))
+    }
+
+    /// Returns the explanation for a group whose node is silent while no other node may take over. `label` names the group.
+    pub(super) fn out_of_reach(&self, record: &Record, group: &GroupSpec, label: &str) -> Option<String> {
+        let (cluster, epoch) = (self.cluster, self.epoch);
+        let holder = &record.assignments.get(&group.id).filter(|_| !cluster.has_quorum())?.node;
+        if *holder == *cluster.local() || cluster.members().is_alive(holder) {
+            return None;
+        }
+        let why = epoch.waits_for().unwrap_or("a failover needs a majority of the nodes");
+        let has_remedy = epoch.waiting().is_some_and(|waiting| waiting.says_way_out);
+        // If this node's own cables are at fault, advice about the other node would mislead.
+        let remedy = if has_remedy || self.lease.is_isolated() {
+            String::new()
+        } else if cluster.is_many() {
+            format!("; {}", cluster.waits_for())
+        } else {
+            format!(". If {holder} is off, run `hearth node confirm-off {holder}`; otherwise start hearthd there")
+        };
+        Some(format!("{label} may be down. Its node {holder} is offline, and it has not failed over: {why}{remedy}."))
+    }
+}

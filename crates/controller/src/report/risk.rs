@@ -1,0 +1,185 @@
+//! The headline of a cluster in which every wanted group is running: what would make the next fault an outage.
+
+use crate::admin::maintenance::rests_any;
+use crate::cluster::Cluster;
+use crate::report::summary::{Headline, clause_about, enumerate, refused_lately};
+use crate::report::view::View;
+use hearth_cib::{NodeRecord, Record, Voter};
+use hearth_control::{FailureView, GroupHealth, GroupView, NodeView, Status};
+use hearth_scheduler::{Alternative, Demand, Plan};
+use hearth_types::output::brief_failure;
+use hearth_types::{GroupSpec, NodeName, OpAction, PermitKind, Timestamp};
+
+/// Returns true if the cluster could still decide on a failover after losing one more node. A pair needs no majority for that.
+pub(super) fn has_spare_vote(cluster: &Cluster) -> bool {
+    let Some(record) = cluster.ledger().record().filter(|_| cluster.is_many()) else { return true };
+    let speaks = |voter: &&Voter| voter.name == *cluster.local() || cluster.voter_heartbeat(voter).is_some();
+    let here = |voter: &&Voter| speaks(voter) && !cluster.says_it_cannot_write(&voter.name);
+    record.voters.iter().filter(here).count() > record.majority()
+}
+
+fn node_names(status: &Status, is_wanted: impl Fn(&NodeView) -> bool) -> Vec<&str> {
+    status.nodes.iter().filter(|node| is_wanted(node)).map(|node| node.name.as_str()).collect()
+}
+
+/// Returns sentences about the nodes that cannot write their state.
+pub(super) fn unwritable_nodes(status: &Status) -> Option<String> {
+    let node = &status.nodes.iter().find(|node| node.cannot_write)?.name;
+    Some(format!(
+        "{node} cannot write its state because its disk is full or failing, so it will not take anything over. Free or \
+         repair the state disk of {node}."
+    ))
+}
+
+impl View<'_> {
+    /// Returns the headline of a cluster without an outage.
+    pub(super) fn risk(&self, now: Timestamp, status: &Status, plan: &Plan) -> Headline {
+        let running = self.running(status);
+        let problem = unclean_nodes(status)
+            .or_else(|| unwritable_nodes(status))
+            .or_else(|| self.offline_nodes(now, status))
+            .or_else(|| {
+                let text = "Nothing can fail over at the moment: the nodes are electing a coordinator (DC).";
+                (!status.quorum).then(|| text.to_owned())
+            })
+            .or_else(|| {
+                let (node, why) = self.dc.quarantined(self.cluster).pop_first()?;
+                Some(format!("{node} {why}. Run `hearth release {node}` to end the quarantine."))
+            })
+            .or_else(|| self.missing_standby(status, plan))
+            .or_else(|| dead_links(status))
+            .or_else(|| past_failures(&status.failures));
+        match problem {
+            Some(problem) => Headline::new("degraded", format!("{running}.")).and(problem),
+            None => {
+                let standby = clause_about(&node_names(status, |node| node.standby), "in standby");
+                Headline::new("ok", format!("{running} and every node is online.")).and(standby.map(|it| it + "."))
+            }
+        }
+    }
+
+    /// Returns the clause that says that the wanted groups are running.
+    pub(super) fn running(&self, status: &Status) -> String {
+        let wanted: Vec<&GroupView> = status.groups.iter().filter(|group| group.is_wanted()).collect();
+        let has_disabled = status.groups.iter().any(|group| group.health == Some(GroupHealth::Disabled));
+        let enabled = if has_disabled { " enabled" } else { "" };
+        let (is, are, when) = match rests_any(self.cluster) {
+            true => ("was", "were", " when last checked"),
+            false => ("is", "are", ""),
+        };
+        match wanted[..] {
+            [] if has_disabled => "No group is enabled".to_owned(),
+            [] => "No group is configured".to_owned(),
+            [group] => {
+                format!("{} {is} running on {}{when}", group.label(), group.node.as_deref().unwrap_or("this node"))
+            }
+            [_, _] => format!("Both{enabled} groups {are} running{when}"),
+            _ => format!("All {}{enabled} groups {are} running{when}", wanted.len()),
+        }
+    }
+
+    /// Returns sentences about the nodes that are not online: their state, the consequence and the remedy.
+    fn offline_nodes(&self, now: Timestamp, status: &Status) -> Option<String> {
+        let offline: Vec<&NodeView> = status.nodes.iter().filter(|node| !node.online).collect();
+        let names = node_names(status, |node| !node.online);
+        let (record, list) = (self.cluster.ledger().record()?, enumerate(&names));
+        let is_alive = |node: &&NodeView| self.cluster.members().is_alive(&NodeName::new(&node.name));
+        let is_unfenced = record.permit.map(|it| self.cluster.permit_meant(it)) == Some(PermitKind::Unfenced);
+        let (state, remedy) = if let Some(refused) = refused_lately(self.cluster, now) {
+            ("offline", refused)
+        } else if offline.iter().all(is_alive) {
+            ("not a member yet", format!("If this lasts, run `hearth status` on {list}."))
+        } else if offline.iter().all(|node| node.shut_down) {
+            ("shut down", format!("Start hearthd on {list}."))
+        } else if is_unfenced {
+            let doubt = "If it is already running, check the heartbeat links: both nodes may be serving (split-brain).";
+            ("offline", format!("Start {list} and its hearthd. {doubt}"))
+        } else {
+            ("offline", format!("Start {list} and {} hearthd.", if names.len() == 1 { "its" } else { "their" }))
+        };
+        let can_run =
+            |node: &NodeView| node.online && !node.standby && !record.model.is_witness(&NodeName::new(&node.name));
+        let consequence = if node_names(status, can_run).len() < 2 {
+            ", so there is no standby"
+        } else if !has_spare_vote(self.cluster) {
+            ", so the cluster will lose quorum if another node fails"
+        } else {
+            ""
+        };
+        Some(format!("{}{consequence}. {remedy}", clause_about(&names, state)?))
+    }
+
+    /// Returns sentences about the first group that no other node could take over, with the obstacle of the first such node.
+    fn missing_standby(&self, status: &Status, plan: &Plan) -> Option<String> {
+        let record = self.cluster.ledger().record()?;
+        let mut groups = record.model.groups.iter().zip(&status.groups).zip(&plan.placements);
+        groups.find_map(|((group, view), placement)| {
+            // A clone instance is bound to its node, and needs no standby.
+            if group.is_copy() || !matches!(placement.demand, Demand::Members(_)) {
+                return None;
+            }
+            let others: Vec<_> =
+                placement.alternatives.iter().filter(|other| !record.model.is_witness(&other.node)).collect();
+            let Alternative { node, against, .. } = others.first().filter(|_| !others.iter().any(|it| it.could_run))?;
+            let which = if status.groups.len() > 1 { format!(" for {}", view.label()) } else { String::new() };
+            let remedy = standby_remedy(record, group, node).map(|remedy| format!(" {remedy}")).unwrap_or_default();
+            Some(format!("There is no standby{which}: {node} {against}.{remedy}"))
+        })
+    }
+}
+
+fn unclean_nodes(status: &Status) -> Option<String> {
+    let clause = clause_about(&node_names(status, |node| node.unclean), "unclean")?;
+    Some(format!("{clause} and will not take anything over until everything has stopped there."))
+}
+
+/// Returns sentences about the newest failure that has not been cleared.
+fn past_failures(failures: &[FailureView]) -> Option<String> {
+    let FailureView { resource, action, node, message, .. } = failures.first()?;
+    let reason = Some(brief_failure(message)).filter(|it| !it.is_empty()).map(|it| format!(" ({it})"));
+    let more = if failures.len() > 1 { format!(", one of {} failures", failures.len()) } else { String::new() };
+    Some(format!(
+        "The {action} of {resource} failed on {node}{}{more}. Fix the cause, then run `hearth clear {resource}`.",
+        reason.unwrap_or_default()
+    ))
+}
+
+/// Returns what makes a node available as a standby for a group again, if that is known.
+fn standby_remedy(record: &Record, group: &GroupSpec, node: &NodeName) -> Option<String> {
+    if record.overrides.standby.contains_key(node) {
+        return Some(format!("Run `hearth node online {node}` to bring it back."));
+    }
+    let failed = |action| group.resources.iter().find(|it| record.failure_count(&it.id, node, action) > 0);
+    if let Some(resource) = failed(OpAction::Start).or_else(|| failed(OpAction::Monitor)) {
+        return Some(format!("Fix the cause, then run `hearth clear {}`.", resource.id));
+    }
+    let unable = |known: &NodeRecord| group.resources.iter().find(|it| known.unservable.contains(&it.id));
+    Some(match record.nodes.get(node).and_then(unable)?.address() {
+        None => "Install it there.".to_owned(),
+        Some(_) => format!("Check the cable and the switch port of {node}."),
+    })
+}
+
+/// Returns sentences about links that are down while both of their nodes are online.
+fn dead_links(status: &Status) -> Option<String> {
+    let of = |state: &'static str| {
+        let links = status.nodes.iter().filter(|node| !node.local);
+        links
+            .flat_map(|node| node.links.iter().map(move |link| (node, link)))
+            .filter(move |(_, link)| link.state == state)
+    };
+    let own = status.nodes.iter().filter(|node| node.local).flat_map(|node| &node.links);
+    let shut: Vec<&str> = own.filter(|link| link.state == "dead").map(|link| link.name.as_str()).collect();
+    let dead: Vec<String> = of("dead").map(|(node, link)| format!("{} to {}", link.name, node.name)).collect();
+    let text = match (&dead[..], &shut[..]) {
+        ([], []) => return None,
+        ([], shut) => format!("The heartbeat link {} is down on this node", shut.join(", ")),
+        ([one], _) => format!("The heartbeat link {one} is down"),
+        (several, _) => format!("{} heartbeat links are down ({})", several.len(), several.join(", ")),
+    };
+    let mut left = of("up");
+    Some(match (left.next(), left.next()) {
+        (Some((_, last)), None) => format!("{text}, so only {} is left. Check the cable.", last.name),
+        _ => format!("{text}. Check the cable."),
+    })
+}

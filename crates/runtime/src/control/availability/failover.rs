@@ -1,0 +1,70 @@
+//! The sentence about the latest failover in line 1 of the status.
+
+use super::{Availability, DAY, Outage};
+use hearth_control::{FailoverView, GroupView, Status};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+
+/// Failovers with the same cause that ended within so many milliseconds are reported as one.
+const SAME_INCIDENT_MS: u64 = 600_000;
+
+/// The latest failover of one group.
+struct Failover<'a> {
+    group: &'a GroupView,
+    nodes: &'a FailoverView,
+    cause: &'a str,
+    /// The time at which the group was running again, in milliseconds since 1970.
+    at_ms: u64,
+}
+
+impl<'a> Failover<'a> {
+    fn of(group: &'a GroupView, outage: &'a Outage) -> Option<Failover<'a>> {
+        Some(Failover { group, nodes: outage.failover.as_ref()?, cause: &outage.cause, at_ms: outage.to_ms? })
+    }
+
+    /// Returns true if the group is running on the node that took it over.
+    fn is_in_effect(&self) -> bool {
+        self.group.state == "started" && self.group.node.as_ref() == Some(&self.nodes.to)
+    }
+
+    /// Returns true for a day, and for as long as the failed node stays offline. During an outage, a failover that is no longer
+    /// in effect would only distract.
+    fn is_worth_reporting(&self, status: &Status) -> bool {
+        let is_recent = status.wall_ms.saturating_sub(self.at_ms) < DAY;
+        let is_offline = || status.nodes.iter().any(|it| it.name == self.nodes.from && !it.online && !it.shut_down);
+        match self.is_in_effect() {
+            true => is_recent || is_offline(),
+            false => is_recent && !status.groups.iter().any(GroupView::is_down),
+        }
+    }
+}
+
+impl Availability {
+    /// Returns the sentence about the latest failover, if it is worth reporting. `zone` is called only in that case.
+    pub(super) fn describe_failover(&self, status: &Status, zone: impl FnOnce() -> TimeZone) -> Option<String> {
+        let all = status.groups.iter().filter_map(|group| {
+            self.groups.get(&group.id)?.outages.iter().rev().find_map(|outage| Failover::of(group, outage))
+        });
+        let all: Vec<Failover<'_>> = all.collect();
+        let latest = all.iter().max_by_key(|it| it.at_ms).filter(|it| it.is_worth_reporting(status))?;
+        let is_same = |it: &&Failover<'_>| it.cause == latest.cause && latest.at_ms - it.at_ms < SAME_INCIDENT_MS;
+        let incident: Vec<&Failover<'_>> = all.iter().filter(is_same).collect();
+        let FailoverView { from, to } = latest.nodes;
+        let to = if incident.iter().all(|it| it.nodes.to == *to) { format!(" to {to}") } else { String::new() };
+        let subject = match (incident.len(), latest.is_in_effect()) {
+            (_, false) => "The last failover was".to_owned(),
+            (1, true) if status.groups.len() == 1 => "Failed over".to_owned(),
+            (1, true) => format!("{} failed over", latest.group.label()),
+            (count, true) => format!("{count} groups failed over"),
+        };
+        let when = format_time(latest.at_ms, status.wall_ms, &zone())?;
+        Some(format!("{subject} from {from}{to} {when} because {}.", latest.cause))
+    }
+}
+
+/// Returns `at 17:43 CET`, with the date if that is not today. The zone is named because the reader may be in another one.
+fn format_time(at_ms: u64, now_ms: u64, zone: &TimeZone) -> Option<String> {
+    let zoned = |ms: u64| Some(Timestamp::from_millisecond(i64::try_from(ms).ok()?).ok()?.to_zoned(zone.clone()));
+    let (at, now) = (zoned(at_ms)?, zoned(now_ms)?);
+    Some(at.strftime(if at.date() == now.date() { "at %H:%M %Z" } else { "on %b %-d at %H:%M %Z" }).to_string())
+}

@@ -1,0 +1,193 @@
+//! Finds the reason for a failure in the output of an agent.
+//!
+//! The last line is rarely the reason: init scripts end with ` failed!`, and programs end with advice or a summary.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+
+/// The separator between Hearth's description of a failure and the agent's output. It is stored in the cluster state.
+pub const OUTPUT_SEPARATOR: &str = "; it said: ";
+
+/// The prefix of a last line that repeats the reason after a long output. It is stored in the cluster state.
+pub const REPEATED_REASON: &str = "Reason: ";
+
+/// The most characters of a reason.
+const REASON_MAX: usize = 240;
+
+/// Words that report an outcome without explaining it.
+const VERDICTS: [&str; 12] =
+    ["fail", "failed", "failure", "error", "ok", "done", "exiting", "aborting", "aborted", "start", "stop", "action"];
+/// The beginnings of lines that report progress or give advice.
+const PREAMBLES: [&str; 9] =
+    ["starting ", "stopping ", "restarting ", "checking ", "waiting ", "see ", "try ", "please ", "usage:"];
+/// Text that marks a line as harmless, although it may contain one of [`ERRORS`].
+const HARMLESS: [&str; 7] = [
+    "warn",
+    "notice",
+    "info:",
+    "deprecated",
+    "could not reliably determine the server",
+    "may have more information",
+    "for details",
+];
+/// Text that marks a line as a specific error.
+const ERRORS: [&str; 26] = [
+    "emerg",
+    "fatal",
+    "error",
+    "panic",
+    "exception",
+    "denied",
+    "refused",
+    "unknown",
+    "invalid",
+    "illegal",
+    "missing",
+    "cannot",
+    "can't",
+    "could not",
+    "couldn't",
+    "unable",
+    "no such",
+    "no space",
+    "not found",
+    "not exist",
+    "not permitted",
+    "in use",
+    "read-only",
+    "out of memory",
+    "timed out",
+    "bad ",
+];
+
+/// How well a line explains a failure, from worst to best.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Relevance {
+    Verdict,
+    Progress,
+    Harmless,
+    Plain,
+    Error,
+}
+
+fn relevance(line: &str) -> Relevance {
+    let lower = line.to_lowercase();
+    let mut words = lower.split(|it: char| !it.is_alphanumeric()).filter(|word| !word.is_empty());
+    let text = lower.trim_start_matches(|it: char| !it.is_alphanumeric());
+    let contains = |marks: &[&str]| marks.iter().any(|mark| lower.contains(mark));
+    if words.all(|word| VERDICTS.contains(&word)) {
+        Relevance::Verdict
+    } else if contains(&HARMLESS) {
+        Relevance::Harmless
+    } else if contains(&ERRORS) {
+        Relevance::Error
+    } else if PREAMBLES.iter().any(|preamble| text.starts_with(preamble)) {
+        Relevance::Progress
+    } else {
+        Relevance::Plain
+    }
+}
+
+/// Returns the line of `output` that best explains a failure, or an empty string if there is no output.
+///
+/// That is the first line that names an error, because later errors usually follow from it. Without one it is the last line that
+/// is more than progress or a verdict. A line that ends with a colon is joined with the next one.
+pub fn reason_line(output: &str) -> String {
+    let mut in_traceback = false;
+    let mut is_source_code = |line: &str| {
+        in_traceback = line.starts_with("Traceback (") || (in_traceback && line.starts_with(' '));
+        in_traceback
+    };
+    let lines = output.lines().filter(|line| !is_source_code(line)).map(one_line);
+    let lines: Vec<String> = lines.filter(|line| !line.is_empty()).collect();
+    let ranks: Vec<Relevance> = lines.iter().map(|line| relevance(line)).collect();
+    let best = ranks.iter().enumerate().max_by_key(|(_, rank)| **rank).map(|(at, _)| at);
+    let Some(at) = ranks.iter().position(|rank| *rank == Relevance::Error).or(best) else { return String::new() };
+    let next = lines.get(at + 1).filter(|_| lines[at].ends_with(':') && ranks[at + 1] > Relevance::Verdict);
+    let reason = next.map_or_else(|| lines[at].clone(), |next| format!("{} {next}", lines[at]));
+    reason.chars().take(REASON_MAX).collect()
+}
+
+/// Shortens the message of a failed operation to one line: how the agent ended, and the reason from its output.
+pub fn brief_failure(message: &str) -> String {
+    let repeated = message.lines().next_back().and_then(|line| line.strip_prefix(REPEATED_REASON));
+    let reason = |output: &str| repeated.map_or_else(|| reason_line(output), one_line);
+    match message.split_once(OUTPUT_SEPARATOR) {
+        Some((ending, output)) => format!("{}: {}", one_line(ending), reason(output)),
+        None if message.trim().contains('\n') => reason(message),
+        None => one_line(message),
+    }
+}
+
+/// Returns the text as one line. Terminal escape sequences are removed, and each run of line breaks, other control characters
+/// and white space becomes one space.
+pub fn one_line(text: &str) -> String {
+    let (mut plain, mut characters) = (String::new(), text.chars());
+    while let Some(character) = characters.next() {
+        // ECMA-48: control sequences end with a character from `@` to `~`, and control strings with BEL or `ESC \`.
+        let introducer = match character {
+            '\u{1b}' => characters.next(),
+            '\u{9b}' => Some('['),
+            _ => {
+                plain.push(character);
+                continue;
+            }
+        };
+        let end = match introducer {
+            Some('[') => characters.find(|it| !(' '..='?').contains(it)),
+            Some(']' | 'P' | '^' | '_') => match characters.find(|it| it.is_control()) {
+                Some('\u{1b}') => characters.next(),
+                end => end.filter(|end| *end != '\u{7}'),
+            },
+            Some(' '..='/') => characters.find(|it| !(' '..='/').contains(it)),
+            other => other,
+        };
+        // A sequence that was cut short must not join two lines.
+        plain.extend(end.filter(|end| !end.is_ascii_graphic()));
+    }
+    let is_bidirectional = |it: char| matches!(it, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let words = plain.split(|it: char| it.is_control() || it.is_whitespace() || is_bidirectional(it));
+    words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{brief_failure, reason_line};
+
+    #[test]
+    fn the_reason_is_found_among_progress_verdicts_and_advice() {
+        for (output, reason) in [
+            ("Starting shop: shop\nport 80 is taken\n failed!\n", "port 80 is taken"),
+            (" * Starting shop\nlicence has expired\n   ...fail!\n", "licence has expired"),
+            ("shop: disk quota reached\n\u{1b}[60G[\u{1b}[31mFAILED\u{1b}[0m]\r\n", "shop: disk quota reached"),
+            (
+                "nginx: [warn] unknown user\nnginx: [emerg] bind() failed\nnginx: configuration test failed\n",
+                "nginx: [emerg] bind() failed",
+            ),
+            (
+                "AH00558: Could not reliably determine the server's name\nSyntax error on line 3:\nInvalid command 'X'\n\
+                 Action 'start' failed.\nThe Apache error log may have more information.\n",
+                "Syntax error on line 3: Invalid command 'X'",
+            ),
+            (
+                "Traceback (most recent call last):\n  File \"errors.py\", line 1\n    raise KeyError(x)\nKeyError: 'db'\n",
+                "KeyError: 'db'",
+            ),
+            ("no licence\nSee the log.\nExiting.\n", "no licence"),
+            ("Starting shop\n failed!\n", "Starting shop"),
+            (" failed!\n", "failed!"),
+            ("\n", ""),
+        ] {
+            assert_eq!(reason_line(output), reason, "{output}");
+        }
+    }
+
+    #[test]
+    fn a_brief_failure_keeps_how_the_agent_ended() {
+        let message = "/etc/init.d/shop start exited with 1; it said: Starting shop\nno such file\n failed!";
+        assert_eq!(brief_failure(message), "/etc/init.d/shop start exited with 1: no such file");
+        assert_eq!(brief_failure("cut off\nerror 2 of 9\nReason: error 1 of 9"), "error 1 of 9");
+        assert_eq!(brief_failure("timed out"), "timed out");
+    }
+}
