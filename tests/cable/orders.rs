@@ -98,7 +98,7 @@ fn an_unmanaged_resource_is_reported_and_not_recovered() {
     load(&bench, &CRM.replace("database ocf:lab:logged", "database ocf:lab:logged meta is-managed=false"));
     std::fs::remove_file(path(&bench, "database.runs")).unwrap();
     bench.wait("b", "the other node knows that it is down, and why it stays so", |status| {
-        status.summary.starts_with("database does not run") && status.summary.contains("database is unmanaged")
+        status.summary.starts_with("database is down") && status.summary.contains("database is unmanaged")
     });
     // A second probe comes more than a monitor interval after any restart would have begun.
     let probes = lines(&bench, "database.levels").len();

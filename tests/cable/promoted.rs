@@ -192,7 +192,9 @@ fn of_three_copies_one_is_promoted_through_a_move_and_a_loss() {
     promoted(&bench, "c");
     let from = bench.cluster.lab.power_off("c").unwrap();
     bench.wait("a", "it names the cause, not the address that waits for it, and the way out", |status| {
-        status.summary.starts_with("dbs:promoted does not run") && status.summary.contains("hearth node confirm-off c")
+        status.health == "failed"
+            && status.summary.starts_with("dbs:promoted ")
+            && status.summary.contains("hearth node confirm-off c")
     });
     assert!(bench.observer.answering().is_empty(), "something moved: {:?}", bench.observer.answering());
     bench.order("b", &["node", "confirm-off", "c", "--yes"]);

@@ -170,7 +170,7 @@ fn all_udp_is_cut_and_the_line_stays() {
         let to = bench.watch(5 * DEADTIME);
         for name in ["a", "b"] {
             let status = bench.cluster.status(name).unwrap();
-            let told = status.summary.contains("serial") && status.summary.ends_with("is the last.");
+            let told = status.summary.contains("serial") && status.summary.ends_with("is left. Check the cable.");
             if status.epoch != epoch || !linked(&status, |link| link.contains("serial")) || !told {
                 bench.fail(&format!(
                     "{name} is no longer of one cluster with its peer, or does not say how: {status:#?}"

@@ -35,6 +35,7 @@ const PREFIXES: [(&str, &str); 17] = [
     ("MaintenanceView", "maintenance[]."),
     ("ServedView", "served[]."),
     ("OutageView", "served[].outages[]."),
+    ("FailoverView", "served[].outages[].failover."),
     ("TimelineEvent", "event."),
 ];
 

@@ -175,7 +175,7 @@ impl View<'_> {
                 ("started", _) => reason_now(assignment, placement),
                 (state, blocked) => {
                     let why = blocked.or(waits.map(|why| Told::plain(why)));
-                    let why = why.unwrap_or_else(|| unblocked(record, group, state, placement));
+                    let why = why.unwrap_or_else(|| unblocked(self.cluster, record, group, state, placement));
                     with_way_out(self.fencing, self.cluster, record, group, state, why)
                 }
             };
@@ -220,7 +220,7 @@ impl View<'_> {
         let reason = reason_now(assignment, placement);
         let waits =
             group.resources.iter().find_map(|it| self.resources.waiting().get(&it.id)).map(|why| Told::plain(why));
-        let why = || blocked(placement).unwrap_or_else(|| unblocked(record, group, state, placement));
+        let why = || blocked(placement).unwrap_or_else(|| unblocked(self.cluster, record, group, state, placement));
         let is_state = if state == "failed" { "has failed".to_owned() } else { format!("is {state}") };
         let answer = match (self.out_of_reach(record, group, group.id.as_str()), assignment, state) {
             (Some(text), _, _) => text,
@@ -268,14 +268,23 @@ fn blocked(placement: Option<&Placement>) -> Option<Told> {
     Some(Told { why: placement.blocked.clone()?, says_way_out: placement.says_way_out })
 }
 
-/// Returns why a group is not running although its plan is waiting for nothing. A failure on its node explains that better
-/// than the reason for its placement.
-fn unblocked(record: &Record, group: &GroupSpec, state: &str, placement: Option<&Placement>) -> Told {
+/// Returns why a group is not running although its plan is waiting for nothing. The silence of its node or a failure there
+/// explains that better than the reason for its placement.
+fn unblocked(
+    cluster: &Cluster,
+    record: &Record,
+    group: &GroupSpec,
+    state: &str,
+    placement: Option<&Placement>,
+) -> Told {
     let assignment = record.assignments.get(&group.id);
     let failures = record.failures.iter().filter(|((id, node, _), _)| {
         assignment.is_some_and(|it| it.node == *node) && group.resources.iter().any(|member| member.id == *id)
     });
     let why = match (state, assignment, failures.max_by_key(|(_, failure)| failure.index)) {
+        ("blocked", Some(Assignment { node, .. }), _) if is_silent(cluster, node) => {
+            format!("this node is receiving no heartbeats from {node}; run `hearth status` there")
+        }
         ("failed" | "blocked", _, Some(((id, node, action), failure))) => {
             format!("the {action} of {id} failed on {node} ({})", brief_failure(&failure.message))
         }

@@ -1,6 +1,7 @@
 //! Chooses the event with which `hearth why` begins.
 
 use crate::Event;
+use crate::effects::event::STOPPING;
 use crate::effects::event_log::LOSS;
 use std::time::Duration;
 
@@ -9,6 +10,8 @@ const FAULTS: [&str; 6] =
     ["start-failed", "stop-failed", "monitor-failed", "probe-failed", "migration-failed", "wire-answered"];
 /// Events that report a decision about a group.
 const DECISIONS: [&str; 3] = ["group-assigned", "group-unassigned", "group-limited"];
+/// Events that report a command or a shutdown. The reason of the placement that follows does not mention them.
+const COMMANDS: [&str; 5] = ["restart-requested", "resource-enabled", "node-standby", "node-leaving", STOPPING];
 /// The longest delay between a fault and a decision that it explains.
 const REACTION: Duration = Duration::from_secs(60);
 
@@ -23,7 +26,12 @@ pub(super) fn latest_event<'a>(
 ) -> Option<&'a Event> {
     let own = || history.iter().rev().filter(|event| subjects.contains(&event.subject.as_str()));
     let is = |event: &Event, names: &[&str]| names.contains(&event.name.as_str());
-    let latest = own().find(|event| is(event, &FAULTS) || is(event, &DECISIONS));
+    // A group is assigned to its node again, for its old reason, whenever a member is started again.
+    let is_repeated = |event: &Event| {
+        let placements = own().filter(|it| it.id < event.id && is(it, &["group-assigned", "group-unassigned"]));
+        event.name == "group-assigned" && placements.take(1).any(|previous| previous.text == event.text)
+    };
+    let latest = own().find(|event| is(event, &FAULTS) || (is(event, &DECISIONS) && !is_repeated(event)));
     let Some(latest) = silent.or(latest) else { return own().next() };
     if !is(latest, &DECISIONS) {
         return Some(latest);
@@ -38,7 +46,7 @@ pub(super) fn latest_event<'a>(
         Some(latest)
     } else if is(direct, &LOSS) {
         std::iter::successors(Some(direct), cause).take_while(|event| is(event, &LOSS)).last()
-    } else if is(direct, &FAULTS) && subjects.contains(&direct.subject.as_str()) {
+    } else if is(direct, &COMMANDS) || (is(direct, &FAULTS) && subjects.contains(&direct.subject.as_str())) {
         Some(direct)
     } else {
         Some(latest)

@@ -13,12 +13,14 @@ fn describe(group: &GroupView, status: &Status) -> String {
     let is_wanted = |member: &&ResourceView| member.group == group.id && !member.disabled;
     let (up, down): (Vec<_>, Vec<_>) =
         status.resources.iter().filter(is_wanted).partition(|member| member.state == "started");
+    let is_unknown = !down.is_empty() && down.iter().all(|member| member.state == "unknown");
     let down: Vec<&str> = down.iter().map(|member| member.id.as_str()).collect();
     let (label, on) = (group.label(), group.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default());
     match (group.state.as_str(), clause_about(&down, "down").filter(|_| !up.is_empty())) {
         ("starting", Some(_)) => format!("{label} is starting{on} ({} is not running yet)", down[0]),
         (state @ ("starting" | "stopping"), _) => format!("{label} is {state}{on}"),
         (_, Some(missing)) => format!("{label} is only partly running{on} ({missing})"),
+        (_, None) if is_unknown => format!("{label} may be down"),
         (_, None) => format!("{label} is down"),
     }
 }

@@ -92,10 +92,10 @@ impl View<'_> {
         } else if offline.iter().all(|node| node.shut_down) {
             ("shut down", format!("Start hearthd on {list}."))
         } else if is_unfenced {
-            let doubt = "If it is already running, check the heartbeat links: both nodes may be serving (split-brain).";
-            ("offline", format!("Start {list} and its hearthd. {doubt}"))
+            let doubt = "If hearthd is already running there, check the heartbeat links: both nodes may be serving (split-brain).";
+            ("offline", format!("Bring {list} back up. {doubt}"))
         } else {
-            ("offline", format!("Start {list} and {} hearthd.", if names.len() == 1 { "its" } else { "their" }))
+            ("offline", format!("Bring {list} back up."))
         };
         let can_run =
             |node: &NodeView| node.online && !node.standby && !record.model.is_witness(&NodeName::new(&node.name));
@@ -148,6 +148,10 @@ fn past_failures(failures: &[FailureView]) -> Option<String> {
 fn standby_remedy(record: &Record, group: &GroupSpec, node: &NodeName) -> Option<String> {
     if record.overrides.standby.contains_key(node) {
         return Some(format!("Run `hearth node online {node}` to bring it back."));
+    }
+    // A node whose disk was already full when hearthd started cannot report that.
+    if record.is_admitted(node) && record.nodes.get(node).is_some_and(|known| !known.probed) {
+        return Some(format!("If this lasts, run `hearth status` on {node}: its state disk may be full."));
     }
     let failed = |action| group.resources.iter().find(|it| record.failure_count(&it.id, node, action) > 0);
     if let Some(resource) = failed(OpAction::Start).or_else(|| failed(OpAction::Monitor)) {

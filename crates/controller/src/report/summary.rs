@@ -69,7 +69,7 @@ fn local_service(status: &Status) -> String {
     let here: Vec<&str> = status.groups.iter().filter(is_here).map(GroupView::label).collect();
     match clause_about(&here, "running on this node") {
         Some(clause) => format!("{clause}."),
-        None if status.epoch.is_none() => "Nothing is started yet.".to_owned(),
+        None if status.epoch.is_none() => "This node cannot tell what is running.".to_owned(),
         None => "No group is known to be running on this node.".to_owned(),
     }
 }
@@ -126,11 +126,13 @@ impl View<'_> {
         let refused = refused_lately(self.cluster, now);
         if self.cluster.ledger().has_no_epoch() {
             if let Some(why) = &self.cluster.rollback().forgot {
-                return Some(Headline::new("failed", format!("Nothing is started yet: {why}.")).and(refused));
+                return Some(
+                    Headline::new("failed", format!("Nothing is started on this node yet: {why}.")).and(refused),
+                );
             }
             let waits = self.epoch.waits_for().map(|why| format!("{why}{}", self.epoch.time_left(now)));
             let why = waits.unwrap_or_else(|| self.cluster.waits_for());
-            return Some(Headline::waiting(format!("Nothing is started yet: {why}.")).and(refused));
+            return Some(Headline::waiting(format!("Nothing is started on this node yet: {why}.")).and(refused));
         }
         if !self.lease.confirmed() && self.lost_state().is_none() {
             let why = self.epoch.waits_for().map_or_else(|| self.cluster.waits_for(), str::to_owned);

@@ -144,9 +144,14 @@ impl Served {
         // A restart that should take a second lasts all night if the start fails.
         let setback = evidence.failures_of(group).find(|failure| matches!(&*failure.action, "start" | "stop"));
         if let Some(failure) = setback.filter(|_| !diagnosis.names_setback) {
-            outage.cause = format!("{}, and then {}", outage.cause, describe(failure));
+            let fails_in_place = failure.action == "start" && Some(&failure.node) == diagnosis.node.as_ref();
+            outage.cause = match diagnosis.kind {
+                // The decision may have been caused by this very failure.
+                Kind::Decided if fails_in_place => describe(failure),
+                _ => format!("{}, and then {}", outage.cause, describe(failure)),
+            };
             diagnosis.names_setback = true;
-            if failure.action == "start" && Some(&failure.node) == diagnosis.node.as_ref() {
+            if fails_in_place {
                 diagnosis.kind = Kind::Fault;
             }
         }
