@@ -8,10 +8,9 @@ use hearth_control::{FailureView, GroupHealth, GroupView, LinkView, NodeView, Re
 pub(crate) type Label = (Tone, String);
 
 /// Informational events that change where services run, or that record an operator's command.
-const MILESTONES: [&str; 17] = [
+const MILESTONES: [&str; 16] = [
     "group-assigned",
     "group-unassigned",
-    "group-limited",
     "node-admitted",
     "node-left",
     "node-is-off",
@@ -41,10 +40,13 @@ pub(crate) fn is_important(event: &TimelineEvent) -> bool {
     }
 }
 
-/// Returns the text of an event, prefixed with its subject unless the text names it.
-pub(crate) fn event_text(event: &TimelineEvent) -> String {
-    let is_named = matches!(&*event.subject, "" | "record") || event.text.contains(&event.subject);
-    if is_named { event.text.clone() } else { format!("{}: {}", event.subject, event.text) }
+/// Returns the text of an event. An event about a group uses the group's name instead of its id.
+pub(crate) fn event_text(status: &Status, event: &TimelineEvent) -> String {
+    let text = crate::timeline::sentence(event);
+    match status.groups.iter().find(|group| event.name.starts_with("group-") && group.id == event.subject) {
+        Some(group) => text.replacen(&group.id, group.label(), 1),
+        None => text,
+    }
 }
 
 /// Returns the headline for the whole cluster.
@@ -111,12 +113,13 @@ pub(crate) fn failure_text(failure: &FailureView) -> String {
 pub(crate) fn node_label(status: &Status, node: &NodeView) -> Label {
     let (tone, text) = match node.state.as_str() {
         _ if node.unclean => (Tone::Bad, "unclean, may still be running resources"),
-        "leaving" if !node.stopped => (Tone::Warn, "shutting down"),
+        "leaving" if !node.shut_down => (Tone::Warn, "shutting down"),
+        _ if node.cannot_write => (Tone::Bad, "cannot write its state"),
         _ if node.online && node.quarantined => (Tone::Warn, "in quarantine"),
         _ if node.online && node.standby => (Tone::Warn, "in standby"),
         _ if node.online => (Tone::Good, "online"),
         "init" | "up" | "active" => (Tone::Warn, "not a member"),
-        _ if node.stopped => (Tone::Dim, "shut down"),
+        _ if node.shut_down => (Tone::Dim, "shut down"),
         "never-seen" => (Tone::Bad, "not seen yet"),
         "one-way" => (Tone::Bad, "not receiving our heartbeats"),
         _ => (Tone::Bad, "offline"),
@@ -140,7 +143,7 @@ pub(crate) fn link_label(node: &NodeView, link: &LinkView) -> Label {
     if let Some(error) = &link.trouble {
         text += &format!(", {error}");
     }
-    match (is_up, node.stopped) {
+    match (is_up, node.shut_down) {
         (true, _) => (Tone::Good, text),
         (false, true) => (Tone::Dim, text),
         (false, false) => (Tone::Bad, text),

@@ -18,7 +18,7 @@ pub(crate) fn is_planned_downtime(status: &Status, group: &GroupView) -> bool {
     if group.state == "started" {
         return false;
     }
-    let is_out_of_service = |node: &NodeView| node.standby || node.stopped || node.witness || node.state == "leaving";
+    let is_out_of_service = |node: &NodeView| node.standby || node.shut_down || node.witness || node.state == "leaving";
     !group.is_wanted()
         || is_in_maintenance(status, group)
         || (group.state != "blocked" && status.nodes.iter().all(is_out_of_service))
@@ -28,7 +28,7 @@ pub(crate) fn is_planned_downtime(status: &Status, group: &GroupView) -> bool {
 /// Returns true if the cluster is not healthy, and operator commands are the only reason.
 pub(crate) fn is_planned_degradation(status: &Status) -> bool {
     let has_command = !status.maintenance.is_empty()
-        || status.nodes.iter().any(|node| node.standby || node.stopped)
+        || status.nodes.iter().any(|node| node.standby || node.shut_down)
         || status.groups.iter().any(|it| matches!(it.health, Some(GroupHealth::Unmanaged | GroupHealth::Changing)));
     let has_fault = !status.quorum
         || !status.failures.is_empty()
@@ -39,10 +39,10 @@ pub(crate) fn is_planned_degradation(status: &Status) -> bool {
 
 fn is_faulty(status: &Status, node: &NodeView) -> bool {
     if node.unclean || !node.online {
-        return node.unclean || !node.stopped;
+        return node.unclean || !node.shut_down;
     }
     // A direct cable has no link while the peer is switched off.
-    let is_alone = status.nodes.iter().all(|other| other.local || other.stopped);
+    let is_alone = status.nodes.iter().all(|other| other.local || other.shut_down);
     node.quarantined || is_hindered(node) || (!is_alone && node.links.iter().any(|link| link.state != "up"))
 }
 
@@ -55,16 +55,24 @@ fn is_hindered(node: &NodeView) -> bool {
         && (lacks_pings || !node.unservable.is_empty() || !node.lacks.is_empty())
 }
 
+/// Returns true if resources are waiting although no operation is in progress, as when another host is using an address.
+fn is_stalled(status: &Status) -> bool {
+    let mut changing = status.resources.iter().filter(|it| matches!(it.state.as_str(), "starting" | "stopping"));
+    !status.waiting.is_empty() && changing.all(|resource| status.waiting.iter().any(|it| it.resource == resource.id))
+}
+
 /// Returns true if a fault may have caused the present outage of the group.
 fn has_recent_fault(status: &Status, group: &GroupView) -> bool {
     let outage = status.served.iter().find(|it| it.group == group.id).and_then(|it| it.outages.first());
     let began_ms = outage.filter(|it| it.took_ms.is_none()).map_or(status.wall_ms, |it| it.from_ms);
     let since_ms = began_ms.saturating_sub(LEAD_MS);
     let was_lost = |node: &NodeView| {
-        !node.online && !node.stopped && node.heard_ms.is_none_or(|ago| status.wall_ms.saturating_sub(ago) >= since_ms)
+        !node.online
+            && !node.shut_down
+            && node.heard_ms.is_none_or(|ago| status.wall_ms.saturating_sub(ago) >= since_ms)
     };
     !status.quorum
-        || !status.waiting.is_empty()
+        || is_stalled(status)
         || status.failures.iter().any(|failure| failure.wall_ms >= since_ms)
         || status.nodes.iter().any(|node| was_lost(node) || is_hindered(node))
 }
@@ -72,7 +80,7 @@ fn has_recent_fault(status: &Status, group: &GroupView) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hearth_control::{FailureView, MaintenanceView, Reply};
+    use hearth_control::{FailureView, MaintenanceView, Reply, WaitView};
 
     /// Returns a degraded pair with one running group and no fault.
     fn pair() -> Status {
@@ -125,9 +133,14 @@ mod tests {
         let is_planned = |status: &Status| is_planned_downtime(status, &status.groups[0]);
         status.failures.push(failure(status.wall_ms - 3_600_000));
         assert!(is_planned(&status), "the failure is an hour old");
+        status.waiting.push(WaitView { resource: status.resources[1].id.clone(), reason: String::new() });
+        status.resources[1].state = "starting".into();
+        assert!(!is_planned(&status), "a resource is waiting, and nothing is in progress");
+        status.resources[0].state = "starting".into();
+        assert!(is_planned(&status), "it is waiting for the start of its predecessor");
         (status.nodes[1].online, status.nodes[1].heard_ms) = (false, Some(2000));
         assert!(!is_planned(&status));
-        status.nodes[1].stopped = true;
+        status.nodes[1].shut_down = true;
         assert!(is_planned(&status));
         status.failures.push(failure(status.wall_ms - 1000));
         assert!(!is_planned(&status));

@@ -122,7 +122,7 @@ function nodeLabel(node) {
         return ["bad", "unclean, may still be running resources"];
     }
     if (!node.online) {
-        return node.stopped ? ["idle", "shut down"] : ["bad", node.state === "dead" ? "offline" : "not a member"];
+        return node.shut_down ? ["idle", "shut down"] : ["bad", node.state === "dead" ? "offline" : "not a member"];
     }
     return node.quarantined ? ["warn", "in quarantine"] : node.standby ? ["warn", "in standby"] : ["good", "online"];
 }
@@ -185,9 +185,9 @@ function nodeCard(status, node) {
     const { name } = node;
     // In a pair, no majority is left to mark the peer as unclean, but its resources are blocked all the same.
     const isAwaited = !node.online && (node.unclean || status.resources.some((it) => it.may_be_active.includes(name)));
-    const links = node.links.map((link) => {
+    const links = node.links.filter((link) => !node.local || link.state !== "up").map((link) => {
         const delay = link.rtt_us === null ? "" : `, ${(link.rtt_us / 1000).toFixed(1)} ms`;
-        const [tone, state] = link.state === "up" ? ["good", `up${delay}`] : [node.stopped ? "idle" : "bad", "down"];
+        const [tone, state] = link.state === "up" ? ["good", `up${delay}`] : [node.shut_down ? "idle" : "bad", "down"];
         return make("li", tone, make("span", "", link.name), make("span", "state", state));
     });
     return card(name, nodeLabel(node), isInMaintenance(status, name),

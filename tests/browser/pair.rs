@@ -13,7 +13,8 @@ pub const NODES: [&str; 2] = ["web1", "web2"];
 pub const SHOP: &str = "10.77.0.50/24/eth0";
 
 /// Lines of ha.cf for a fence device that always succeeds, unless `/run/pdu.broken` exists.
-pub const FENCING: &str = "stonith_host web1 /mnt/ha.d/resource.d/fence_pdu pcmk_host_list=web2\n\
+pub const FENCING: &str = "timeout fence 2s\n\
+                           stonith_host web1 /mnt/ha.d/resource.d/fence_pdu pcmk_host_list=web2\n\
                            stonith_host web2 /mnt/ha.d/resource.d/fence_pdu pcmk_host_list=web1\n";
 const PDU: &str = "#!/bin/sh\ngrep -Eq '^action=(off|reboot)' || exit 0\nsleep 0.4\n[ ! -e /run/pdu.broken ]\n";
 

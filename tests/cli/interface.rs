@@ -18,7 +18,7 @@ fn documentation() -> String {
 }
 
 /// Where each struct of the status appears in the JSON.
-const PREFIXES: [(&str, &str); 17] = [
+const PREFIXES: [(&str, &str); 22] = [
     ("Status", ""),
     ("EpochStatus", "epoch."),
     ("LastChange", "last_change."),
@@ -40,6 +40,7 @@ const PREFIXES: [(&str, &str); 17] = [
     ("FailureCount", "counters.failures[]."),
     ("FenceCount", "counters.fences[]."),
     ("OutageHistogram", "counters.outages[]."),
+    ("FailoverView", "served[].outages[].failover."),
     ("TimelineEvent", "event."),
 ];
 

@@ -38,7 +38,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, screen: &Screen) {
     frame.render_widget(Paragraph::new(summary).style(style), head);
     let rest = draw_cluster(frame, screen, status, body);
     let title = if screen.is_verbose { "All events, newest first" } else { "Important events, newest first" };
-    section(frame, rest, title, rows::events(screen, rest.width.into(), rest.height.into()), 0);
+    section(frame, rest, title, rows::events(screen, status, rest.width.into(), rest.height.into()), 0);
     let help = if area.width >= WIDE { WIDE_KEYS } else { KEYS };
     let help = if screen.is_verbose { help.replace("all events", "fewer events") } else { help.to_owned() };
     frame.render_widget(Paragraph::new(help).style(Style::new().add_modifier(Modifier::REVERSED)), keys);

@@ -82,20 +82,20 @@ pub(super) fn nodes(screen: &Screen, status: &Status, width: usize, has_space: b
 }
 
 /// Returns the newest events that fit below a heading.
-pub(super) fn events(screen: &Screen, width: usize, height: usize) -> Vec<Line<'static>> {
+pub(super) fn events(screen: &Screen, status: &Status, width: usize, height: usize) -> Vec<Line<'static>> {
     let shown = screen.events.iter().rev().filter(|event| screen.is_verbose || labels::is_important(event));
-    shown.flat_map(|event| event_lines(screen, event, width)).take(height.saturating_sub(1)).collect()
+    shown.flat_map(|event| event_lines(screen, status, event, width)).take(height.saturating_sub(1)).collect()
 }
 
 /// Returns the lines of one event. Warnings and errors are wrapped, and other events are cut at the margin.
-fn event_lines(screen: &Screen, event: &TimelineEvent, width: usize) -> Vec<Line<'static>> {
+fn event_lines(screen: &Screen, status: &Status, event: &TimelineEvent, width: usize) -> Vec<Line<'static>> {
     let (mark, style) = match event.severity.as_str() {
         "error" => ('E', screen.style(Tone::Bad)),
         "warning" => ('W', screen.style(Tone::Warn)),
         _ => (' ', Style::new()),
     };
     let time = clock::local(event.wall_ms, &screen.zone).strftime("%H:%M:%S").to_string();
-    let (mut head, text) = (format!("  {time} {mark} "), clean(&labels::event_text(event)).into_owned());
+    let (mut head, text) = (format!("  {time} {mark} "), clean(&labels::event_text(status, event)).into_owned());
     let text_width = width.saturating_sub(head.len());
     let parts = if mark == ' ' { vec![shortened(&text, text_width)] } else { folded(&text, text_width) };
     let mut lines = Vec::new();

@@ -68,7 +68,7 @@ fn bars(status: &Status, failovers: &[Failover]) -> Html {
 }
 
 /// Returns the section with the events, newest first.
-pub(super) fn timeline(events: &[TimelineEvent], now_ms: u64) -> Html {
+pub(super) fn timeline(status: &Status, events: &[TimelineEvent]) -> Html {
     let mut html = Html::default();
     html.raw(
         "<section id=timeline aria-labelledby=timeline-title><div class=title><h2 id=timeline-title>Timeline</h2>",
@@ -86,11 +86,14 @@ pub(super) fn timeline(events: &[TimelineEvent], now_ms: u64) -> Html {
             _ => ("info", ""),
         };
         html.raw("<li class=\"").raw(class).raw(if is_important(event) { "" } else { " detail" }).raw("\"><time>");
-        html.text(clock(event.wall_ms, now_ms)).raw("</time> <span>").raw(severity).prose(&event_text(event));
+        html.text(clock(event.wall_ms, status.wall_ms))
+            .raw("</time> <span>")
+            .raw(severity)
+            .prose(&event_text(status, event));
         // A cause that consecutive events share is shown once.
         let is_new = event.cause != std::mem::replace(&mut previous_cause, event.cause);
         if let Some(cause) = event.cause.filter(|_| is_new).and_then(|id| events.iter().find(|other| other.id == id)) {
-            html.raw("<span class=cause>Cause: ").text(event_text(cause)).raw("</span>");
+            html.raw("<span class=cause>Cause: ").text(event_text(status, cause)).raw("</span>");
         }
         html.raw("</span></li>");
     }

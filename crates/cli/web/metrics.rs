@@ -58,7 +58,7 @@ fn nodes(page: &mut Exposition, status: &Status) {
     }
     page.gauge("hearth_node_stopped", "Whether a node was shut down cleanly and has not rejoined.");
     for node in &status.nodes {
-        page.flag(&[("node", &node.name)], node.stopped);
+        page.flag(&[("node", &node.name)], node.shut_down);
     }
     page.gauge("hearth_node_unclean", "Whether resources may still be running on a lost node.");
     for node in &status.nodes {

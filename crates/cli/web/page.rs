@@ -50,7 +50,7 @@ pub(crate) fn main(view: &View) -> Html {
             html.raw("<div class=columns><div>").piece(&attention(status)).piece(&groups(status)).piece(&nodes(status));
             html.raw("</div><div class=past>");
             html.piece(&moves(status, &failovers(&view.events, &status.groups, &status.served)));
-            html.piece(&timeline(&view.events, status.wall_ms)).raw("</div></div>");
+            html.piece(&timeline(status, &view.events)).raw("</div></div>");
         }
         Err(error) => {
             html.raw("<header id=head class=bad><div class=title><h1>No status</h1><p class=note>");

@@ -2,6 +2,7 @@
 
 mod availability;
 mod outage_histograms;
+mod state_disk;
 
 use crate::clock;
 use crate::hidden;
@@ -12,6 +13,7 @@ use hearth_controller::Input;
 use hearth_types::Timestamp;
 use nix::unistd::{Gid, Group, Uid, User};
 use outage_histograms::OutageHistograms;
+use state_disk::StateDisk;
 use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
@@ -65,6 +67,7 @@ pub(crate) struct Askers {
     outages: Arc<Mutex<OutageHistograms>>,
     /// Something happened that may change that.
     happened: Arc<Notify>,
+    state_disk: Arc<StateDisk>,
     /// The socket, and its number in the file system, to be taken away at an orderly end: one that is left says that this
     /// daemon died.
     socket: Arc<OnceLock<(PathBuf, u64)>>,
@@ -84,6 +87,7 @@ impl Default for Askers {
             served: Arc::default(),
             outages: Arc::default(),
             happened: Arc::default(),
+            state_disk: Arc::default(),
             socket: Arc::default(),
         }
     }
@@ -108,10 +112,8 @@ impl Askers {
     pub(crate) fn answer(&self, token: u64, mut reply: Box<Reply>, more: bool) {
         fill_in(&mut reply);
         if let Reply::Status { status } = &mut *reply {
-            status.served = self.served.lock().unwrap_or_else(PoisonError::into_inner).views(status.wall_ms);
-            if let Some(counters) = &mut status.counters {
-                counters.outages = self.outages.lock().unwrap_or_else(PoisonError::into_inner).views();
-            }
+            self.add_history(status);
+            self.state_disk.add_warning(status);
         }
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let sent = waiting.get(&token).is_some_and(|client| client.try_send((reply, more)).is_ok());
@@ -272,6 +274,9 @@ impl Client {
                 return write(writer, &refused(&format!("{WATCHERS} clients watch already"), Some(help))).await;
             }
         };
+        if matches!(request, Request::Status | Request::Watch) {
+            self.askers.state_disk.measure().await;
+        }
         let _asking = self.askers.asking.acquire().await;
         let (token, mut answers) = self.askers.register();
         self.post.input(Input::Request { token, request, by: by.to_owned() });
@@ -378,7 +383,7 @@ fn fill_in(reply: &mut Reply) {
             }
         }
         Reply::Timeline { events: list, .. } => events(list),
-        Reply::Why { why } => events(&mut why.history),
+        Reply::Why { why } => why.history.iter_mut().chain(&mut why.latest).for_each(crate::history::stamp),
         Reply::State { .. } | Reply::Done { .. } | Reply::Refused { .. } | Reply::Overtaken | Reply::Failed { .. } => {}
     }
 }

@@ -61,7 +61,6 @@ impl View<'_> {
         let reason = known.and_then(|node| node.unclean.as_ref()).map(|unclean| unclean.reason.clone());
         let local = *name == *self.cluster.local();
         let standby = record.is_some_and(|record| record.overrides.standby.contains_key(name));
-        let stopped = known.is_some_and(|node| node.member == MemberState::Left);
         let quarantined = self.dc.flaps().quarantine_reason(self.cluster, name).is_some();
         let witness = self.cluster.config().resources.is_witness(name);
         // What was so when it was last heard may be over.
@@ -82,9 +81,10 @@ impl View<'_> {
                 online: admitted && self.lease.confirmed() && !self.cluster.cannot_write(),
                 unclean,
                 standby,
-                stopped,
                 quarantined,
                 witness,
+                shut_down: false,
+                cannot_write: self.cluster.cannot_write(),
                 local,
                 heard_ms: None,
                 links: media_views(self.cluster),
@@ -99,7 +99,7 @@ impl View<'_> {
             };
         }
         let Some(peer) = self.cluster.members().peer(name) else {
-            return NodeView { stopped, witness, ..stranger(name) };
+            return NodeView { witness, ..stranger(name) };
         };
         let claimed = peer.last_heartbeat.as_ref();
         let state = match peer.liveness {
@@ -124,9 +124,10 @@ impl View<'_> {
             online: peer.is_alive() && admitted && !self.cluster.says_it_cannot_write(name),
             unclean,
             standby,
-            stopped,
             quarantined,
             witness,
+            shut_down: known.is_some_and(|node| node.member == MemberState::Left) && !peer.is_alive(),
+            cannot_write: self.cluster.says_it_cannot_write(name),
             local,
             heard_ms: heard.then(|| now.since(peer.last_heard_at).as_millis() as u64),
             links: peer_links(self.cluster, name),
@@ -166,9 +167,10 @@ fn stranger(name: &NodeName) -> NodeView {
         online: false,
         unclean: false,
         standby: false,
-        stopped: false,
         quarantined: false,
         witness: false,
+        shut_down: false,
+        cannot_write: false,
         local: false,
         heard_ms: None,
         links: Vec::new(),

@@ -1,7 +1,7 @@
 //! Builds a histogram of outage durations for each group from the availability figures.
 
-use hearth_control::{GroupHealth, GroupView, OutageHistogram, ServedView};
-use std::collections::BTreeMap;
+use hearth_control::{GroupHealth, GroupView, OutageHistogram, OutageView, ServedView};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The outages that have ended since the daemon joined the cluster.
 #[derive(Debug, Default)]
@@ -20,9 +20,11 @@ impl OutageHistograms {
     /// Counts each outage once when it has ended, even if a peer corrects its times later. Skips outages from before this
     /// run of the daemon, and those during which the group was disabled.
     pub(super) fn observe(&mut self, groups: &[GroupView], served: &[ServedView], now_ms: u64) {
-        self.groups.retain(|id, _| groups.iter().any(|group| group.id == *id));
+        let ids: BTreeSet<&str> = groups.iter().map(|group| group.id.as_str()).collect();
+        self.groups.retain(|id, _| ids.contains(id.as_str()));
+        let served: BTreeMap<&str, &[OutageView]> = served.iter().map(|it| (&*it.group, &*it.outages)).collect();
         for group in groups {
-            let outages = served.iter().find(|it| it.group == group.id).map_or(&[][..], |it| &it.outages);
+            let outages = served.get(group.id.as_str()).copied().unwrap_or_default();
             let tracked = self.groups.entry(group.id.clone()).or_insert_with(|| Tracked {
                 histogram: OutageHistogram { group: group.id.clone(), ..OutageHistogram::default() },
                 cutoff_ms: outages.first().map_or(0, |last| last.from_ms + last.took_ms.unwrap_or(0) + 1).max(now_ms),
@@ -48,14 +50,18 @@ impl OutageHistograms {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hearth_control::OutageView;
 
     /// Shows the group with these outages, newest first, and returns the count and the sum.
     fn observe(all: &mut OutageHistograms, now_ms: u64, health: &str, outages: &[(u64, Option<u64>)]) -> (u64, u64) {
         let group = serde_json::json!({
             "id": "web", "state": "", "preferred": [], "resources": [], "reason": "", "health": health
         });
-        let outages = outages.iter().map(|&(from_ms, took_ms)| OutageView { from_ms, took_ms, cause: String::new() });
+        let outages = outages.iter().map(|&(from_ms, took_ms)| OutageView {
+            from_ms,
+            took_ms,
+            cause: String::new(),
+            failover: None,
+        });
         let served = ServedView {
             group: "web".into(),
             since_ms: 0,
