@@ -18,7 +18,7 @@ fn documentation() -> String {
 }
 
 /// Where each struct of the status appears in the JSON.
-const PREFIXES: [(&str, &str); 17] = [
+const PREFIXES: [(&str, &str); 22] = [
     ("Status", ""),
     ("EpochStatus", "epoch."),
     ("LastChange", "last_change."),
@@ -35,6 +35,12 @@ const PREFIXES: [(&str, &str); 17] = [
     ("MaintenanceView", "maintenance[]."),
     ("ServedView", "served[]."),
     ("OutageView", "served[].outages[]."),
+    ("Counters", "counters."),
+    ("FailoverCount", "counters.failovers[]."),
+    ("FailureCount", "counters.failures[]."),
+    ("FenceCount", "counters.fences[]."),
+    ("OutageHistogram", "counters.outages[]."),
+    ("FailoverView", "served[].outages[].failover."),
     ("TimelineEvent", "event."),
 ];
 
@@ -43,7 +49,7 @@ fn every_json_member_is_documented() {
     let documentation = documentation();
     let mut missing = Vec::new();
     let mut checked = 0;
-    for source in ["status.rs", "reply.rs"] {
+    for source in ["status.rs", "status/counters.rs", "reply.rs"] {
         let path = format!("{}/crates/control/src/{source}", env!("CARGO_MANIFEST_DIR"));
         let mut prefix = None;
         let mut is_hidden = false;

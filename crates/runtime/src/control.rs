@@ -1,6 +1,8 @@
 //! The control socket: JSON lines, root and group haclient, bounded in every direction. Group hearth-view only looks.
 
 mod availability;
+mod outage_histograms;
+mod state_disk;
 
 use crate::clock;
 use crate::hidden;
@@ -11,6 +13,8 @@ use hearth_control::{FileOperation, Reply, Request, TimelineEvent};
 use hearth_controller::Input;
 use hearth_types::Timestamp;
 use nix::unistd::{Gid, Group, Uid, User};
+use outage_histograms::OutageHistograms;
+use state_disk::StateDisk;
 use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
@@ -60,8 +64,11 @@ pub(crate) struct Askers {
     door: Arc<Semaphore>,
     /// How much of the time each group was served.
     served: Arc<Mutex<Availability>>,
+    /// The durations of their outages since this daemon started.
+    outages: Arc<Mutex<OutageHistograms>>,
     /// Something happened that may change that.
     happened: Arc<Notify>,
+    state_disk: Arc<StateDisk>,
     /// The socket, and its number in the file system, to be taken away at an orderly end: one that is left says that this
     /// daemon died.
     socket: Arc<OnceLock<(PathBuf, u64)>>,
@@ -79,7 +86,9 @@ impl Default for Askers {
             watching: permits(WATCHERS),
             door: permits(AT_THE_DOOR),
             served: Arc::default(),
+            outages: Arc::default(),
             happened: Arc::default(),
+            state_disk: Arc::default(),
             socket: Arc::default(),
         }
     }
@@ -108,7 +117,8 @@ impl Askers {
     pub(crate) fn answer(&self, token: u64, mut reply: Box<Reply>, more: bool) {
         fill_in(&mut reply);
         if let Reply::Status { status } = &mut *reply {
-            status.served = self.served.lock().unwrap_or_else(PoisonError::into_inner).views(status.wall_ms);
+            self.add_history(status);
+            self.state_disk.add_warning(status);
         }
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let sent = waiting.get(&token).is_some_and(|client| client.try_send((reply, more)).is_ok());
@@ -279,6 +289,9 @@ impl Client {
                 return write(writer, &refused(&format!("{WATCHERS} clients watch already"), Some(help))).await;
             }
         };
+        if matches!(request, Request::Status | Request::Watch) {
+            self.askers.state_disk.measure().await;
+        }
         let _asking = self.askers.asking.acquire().await;
         let (token, mut answers) = self.askers.register();
         self.post.input(Input::Request { token, request, by: by.to_owned() });
@@ -394,7 +407,7 @@ fn fill_in(reply: &mut Reply) {
             }
         }
         Reply::Timeline { events: list, .. } => events(list),
-        Reply::Why { why } => events(&mut why.history),
+        Reply::Why { why } => why.history.iter_mut().chain(&mut why.latest).for_each(crate::history::stamp),
         Reply::History { .. } | Reply::Files { .. } => {}
         Reply::State { .. } | Reply::Done { .. } | Reply::Refused { .. } | Reply::Overtaken | Reply::Failed { .. } => {}
     }

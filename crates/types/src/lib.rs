@@ -19,6 +19,7 @@ pub mod fence;
 mod name;
 pub mod node;
 pub mod op;
+pub mod output;
 pub mod resource;
 pub mod slip;
 pub mod table;
