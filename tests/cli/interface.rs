@@ -18,7 +18,7 @@ fn documentation() -> String {
 }
 
 /// Where each struct of the status appears in the JSON.
-const PREFIXES: [(&str, &str); 22] = [
+const PREFIXES: [(&str, &str); 23] = [
     ("Status", ""),
     ("EpochStatus", "epoch."),
     ("LastChange", "last_change."),

@@ -91,6 +91,30 @@ fn parse(cluster: &Cluster<'_>, directory: &Path, files: &ConfigFiles) -> Result
     Ok(hearth_config::parse(&sources, &files::System::new(directory)).config)
 }
 
+/// Refuses to return to a version with another node list. That is rarely meant, and changes how failover works.
+pub(super) fn require_same_nodes(
+    cluster: &Cluster<'_>,
+    directory: &Path,
+    files: &ConfigFiles,
+    number: u64,
+) -> Result<(), Trouble> {
+    let history = &cluster.history;
+    let now: BTreeSet<&str> = history.online.iter().chain(&history.offline).map(String::as_str).collect();
+    // The version may not name the local node, but any node that it names can read it.
+    let as_node = |node: &&str| {
+        let sources = Sources { nodeinfo: Some((*node).to_owned()), ..with_files(&read(directory).ok()?, files) };
+        hearth_config::parse(&sources, &files::System::new(directory)).config
+    };
+    let Some(config) = now.iter().find_map(as_node) else { return Ok(()) };
+    let then: BTreeSet<&str> = config.cluster.nodes.iter().map(|node| node.as_str()).collect();
+    if then == now {
+        return Ok(());
+    }
+    let text = format!("version {number} has other nodes: {}", Vec::from_iter(then).join(", "));
+    Err(Trouble::new(Exit::Configuration, text)
+        .help("change the nodes with `hearth node add` or `hearth node remove` first"))
+}
+
 /// Returns the reviewed change, or `None` if the cluster is running these files already.
 fn review(cluster: &Cluster<'_>, goal: Goal, options: &ChangeOptions) -> Result<Option<Change>, Trouble> {
     let refusal = |text: String| Trouble::new(Exit::Configuration, text);

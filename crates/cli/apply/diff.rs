@@ -1,5 +1,6 @@
 //! The difference between two sets of files, as a unified diff in which passwords are masked.
 
+use crate::configure::starred;
 use hearth_config::{FileKind, masked};
 use hearth_control::ConfigFiles;
 use similar::{ChangeTag, TextDiff};
@@ -34,7 +35,7 @@ pub(super) fn unified(old: &ConfigFiles, new: &ConfigFiles, labels: (&str, &str)
 
 /// Compares the real lines, so that a changed password shows, and prints the masked ones.
 fn hunks(kind: FileKind, old: &str, new: &str) -> String {
-    let shown = [old, new].map(|text| masked(kind, text));
+    let shown = [old, new].map(|text| if kind == FileKind::Crm { starred(text) } else { masked(kind, text) });
     let [old_shown, new_shown] = [(old, &shown[0]), (new, &shown[1])].map(|(text, shown)| lines_like(text, shown));
     let [old_lines, new_lines] = [old, new].map(|text| text.split_inclusive('\n').collect::<Vec<_>>());
     let diff = TextDiff::configure().timeout(TIMEOUT).diff_slices(&old_lines, &new_lines);
@@ -77,6 +78,16 @@ mod tests {
         let text = unified(&files("hunter2"), &files("hunter3"), ("running", "new"));
         assert!(!text.contains("hunter"), "{text}");
         assert_eq!(text.lines().filter(|line| line.contains("password=***")).count(), 2, "{text}");
+    }
+
+    #[test]
+    fn only_secrets_are_masked_in_crm_syntax() {
+        let crm = "primitive ip IPaddr2 params ip=10.0.0.1 nic=eth0\nprimitive db mysql params test_passwd=\"hunter 2\" \\\n\
+                   port=3306 # password=hunter3\nprimitive f stonith:fence_x params cookie=hunter4\n";
+        let new = ConfigFiles { crm: Some(crm.into()), ..ConfigFiles::default() };
+        let text = unified(&ConfigFiles::default(), &new, ("running", "new"));
+        assert!(text.contains("nic=eth0") && text.contains("test_passwd=***") && text.contains("port=3306"), "{text}");
+        assert!(!text.contains("hunter"), "{text}");
     }
 
     #[test]

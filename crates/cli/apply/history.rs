@@ -32,6 +32,7 @@ pub(crate) fn rollback(socket: &Path, options: &RollbackOptions) -> Result<Exit,
         Some(number) => (number, files_of(&cluster, find(&cluster, number)?)?),
         None => previous(&cluster)?,
     };
+    change::require_same_nodes(&cluster, &options.how.directory, &files, number)?;
     if !options.how.json {
         write_out(&format!("Returning to version {number}.\n\n"))?;
     }

@@ -57,7 +57,7 @@ pub(super) fn install(cluster: &Cluster<'_>, change: &Change, timeout: Duration)
             committer.commit(VersionKind::Step, node, before, "intermediate step undone")?;
             let text = "the new heartbeat paths or times do not work, so the old ones were restored";
             return Err(Trouble::new(Exit::Configuration, text)
-                .help("check interfaces, addresses and firewalls")
+                .help("check interfaces, addresses and firewalls; all nodes get the same ha.cf, so it needs a `ucast` line for each")
                 .help(refusal.text));
         }
     }

@@ -67,6 +67,18 @@ pub(super) fn masked(text: &str) -> String {
     replaced(text, words.chain(comments).collect())
 }
 
+/// Returns the text with a star for each byte of a value or comment that contains a secret, so that offsets stay valid.
+pub(crate) fn starred(text: &str) -> String {
+    let value = |word: Word| {
+        let has_name = word.secrets.iter().all(|secret| secret.start > word.name().len());
+        let name = text[word.span.clone()].find('=').filter(|_| has_name).map_or(0, |at| at + 1);
+        word.span.start + name..word.span.end
+    };
+    let values = words(text).into_iter().filter(|word| !word.secrets.is_empty()).map(value);
+    let spans = values.chain(comments(text).into_iter().map(|span| span.start + 1..span.end));
+    replaced(text, spans.map(|span| (span.clone(), "*".repeat(span.len()))).collect())
+}
+
 /// Returns `new` with each mask replaced by the value that it hides in `old`.
 ///
 /// # Errors

@@ -10,6 +10,7 @@ mod text;
 
 pub(crate) use before::Before;
 pub(crate) use change::confirmed;
+pub(crate) use masks::starred;
 pub(crate) use plan::{Plan, section};
 
 use crate::page::write_out;

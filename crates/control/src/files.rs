@@ -57,7 +57,7 @@ pub enum FileOperation {
     Store(u64, ConfigFiles),
     /// Reads the files of a version. Answered by [`FileResult::Fetched`].
     Fetch(u64),
-    /// Reads the files that the node is running. Answered by [`FileResult::Running`].
+    /// Reads the files that the node is running, or has installed for its next start. Answered by [`FileResult::Running`].
     Running,
     /// Asks whether the node has installed a version. Answered by [`FileResult::Progress`].
     Progress(u64),

@@ -5,9 +5,12 @@
 //! what is left out. In: how much may happen ([`Rules`]). Out: how many moments there are, and the shortest way to two
 //! owners, if there is one ([`Found`]), as a story ([`story()`]). Invariant: a search that ends without two owners has seen
 //! every moment, none was cut off.
+//!
+//! [`pair`] is a separate model for two nodes.
 
 mod leases;
 mod ledger;
+pub mod pair;
 pub mod part;
 pub mod record;
 mod search;

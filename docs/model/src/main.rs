@@ -1,19 +1,19 @@
 //! `./run model`: looks through everything, then leaves out one part of the rules after the other and tells what happens.
 
-use hearth_model::{Part, Rules, story};
+use hearth_model::{Part, Rules, pair, story};
 use std::process::ExitCode;
 use std::time::Instant;
 
 fn main() -> ExitCode {
     let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let mut good = check_pair(threads);
     let whole = Rules::whole();
     let searches = [
         ("everything, a lease of one tick", whole),
         ("one epoch, a lease of three ticks", whole.in_one_epoch().with_lease(3)),
         ("nobody killed, a lease of two ticks", Rules { others: 0, ..whole.without_crash().with_lease(2) }),
     ];
-    println!("All rules:");
-    let mut good = true;
+    println!("\nThree voters, all rules:");
     for (name, rules) in searches {
         good &= holds(name, rules, threads);
     }
@@ -50,4 +50,27 @@ fn breaks(part: Part) -> bool {
         }
     }
     true
+}
+
+/// Reports every search of the two-node model. Returns true if each has the expected result.
+fn check_pair(threads: usize) -> bool {
+    let mut good = true;
+    println!("Two nodes:");
+    for (world, expected) in pair::covered() {
+        let (name, begin) = (world.name.clone(), Instant::now());
+        let outcome = world.search(threads);
+        let missing: Vec<_> = expected.iter().filter(|it| !outcome.seen.contains(it)).collect();
+        let verdict = outcome.violation.as_ref().map_or("holds".to_owned(), |way| format!("VIOLATED by {way}"));
+        println!("  {name}: {} states, {verdict} ({:.1} s)", outcome.states, begin.elapsed().as_secs_f32());
+        missing.iter().for_each(|what| println!("    NEVER SEEN: {what}"));
+        good &= outcome.violation.is_none() && missing.is_empty();
+    }
+    println!("\nWith a documented exception, or without a safeguard, the shortest way to a violation:");
+    for world in pair::exceptions().into_iter().chain(pair::without_safeguards()) {
+        let name = world.name.clone();
+        let violation = world.search(1).violation;
+        println!("  {name}:\n      {}", violation.as_deref().unwrap_or("NO VIOLATION"));
+        good &= violation.is_some();
+    }
+    good
 }

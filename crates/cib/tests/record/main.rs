@@ -1,6 +1,5 @@
 //! The agreed state: what is accepted, what is refused, and what comes of it.
 
-mod changes;
 mod cluster;
 #[path = "../../../../tests/tables/table.rs"]
 mod table;

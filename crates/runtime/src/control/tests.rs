@@ -139,8 +139,8 @@ fn whoever_asks_twice_and_hangs_up_is_forgotten_by_the_controller() {
 fn who_only_looks_orders_nothing() {
     run(async {
         let mut daemon = Daemon::start(PATIENCE);
-        let (reload, _reloads) = mpsc::channel(1);
-        let client = Client { askers: daemon.askers.clone(), post: daemon.post.clone(), reload };
+        let (main, _requests) = mpsc::channel(1);
+        let client = Client { askers: daemon.askers.clone(), post: daemon.post.clone(), main };
         let (here, there) = UnixStream::pair().unwrap();
         let seat = daemon.askers.seats.clone().try_acquire_owned().unwrap();
         tokio::spawn(client.serve(there, Asker { name: "page".into(), orders: false, sees_secrets: false }, seat));

@@ -114,7 +114,7 @@ impl Deploy {
                 Ok(FileResult::Done)
             }
             FileOperation::Fetch(id) => self.fetch(id).await,
-            FileOperation::Running => Ok(FileResult::Running(self.running_files().await?)),
+            FileOperation::Running => Ok(FileResult::Running(self.current_files().await?)),
             FileOperation::Progress(id) => {
                 if self.with_store(Store::installed).await? == Some(id) {
                     return Ok(FileResult::Progress(Progress::Installed));
@@ -132,23 +132,23 @@ impl Deploy {
         }
     }
 
-    async fn running_files(&self) -> Result<ConfigFiles, String> {
+    /// Returns the running files, or those of an installed version that is waiting for a restart.
+    async fn current_files(&self) -> Result<ConfigFiles, String> {
         let running = self.running();
-        self.with_store(move |_| config_files(&running)).await
+        self.with_store(move |store| {
+            let on_disk = crate::files::read(Path::new(&running.directory)).ok().map(|it| config_files(&it));
+            let installed = store.installed().and_then(|id| store.get(id));
+            on_disk.filter(|files| Some(files) == installed.as_ref()).unwrap_or_else(|| config_files(&running))
+        })
+        .await
     }
 
     async fn fetch(&self, id: u64) -> Result<FileResult, String> {
         let (files, installed) = self.with_store(move |store| (store.get(id), store.installed())).await?;
         let files = files.ok_or("the files of that version are not stored there")?;
-        let running = self.running();
-        let newer = self.with_store(move |_| {
-            // Files that are waiting for a restart are on disk, but not running.
-            let on_disk = crate::files::read(Path::new(&running.directory)).ok().map(|it| config_files(&it));
-            (config_files(&running), on_disk)
-        });
-        let (running, on_disk) = newer.await?;
-        let is_superseded = installed == Some(id) && running != files && on_disk.as_ref() != Some(&files);
-        Ok(FileResult::Fetched { files, newer: is_superseded.then_some(running) })
+        let current = self.current_files().await?;
+        let is_superseded = installed == Some(id) && current != files;
+        Ok(FileResult::Fetched { files, newer: is_superseded.then_some(current) })
     }
 
     async fn rotate_key(&self, rotation: u64, step: KeyStep) -> Result<FileResult, String> {

@@ -12,7 +12,7 @@ use hearth_types::Timestamp;
 pub struct Survivor {
     /// When each node last gave a command to fence the other.
     ordered_at: [Option<Timestamp>; 2],
-    /// When a device last switched each node off.
+    /// When a device last switched each node off, unless one of the listed cases had occurred by then.
     off_at: [Option<Timestamp>; 2],
     /// The run of each daemon when the two last heard each other.
     runs: [u64; 2],
@@ -35,10 +35,9 @@ impl Checker for Survivor {
             Seen::FenceOrdered { node, .. } => self.ordered_at[*node] = Some(site.now),
             Seen::SwitchedOff { node } => {
                 let peer = 1 - node;
-                self.off_at[*node] = Some(site.now);
+                self.off_at[*node] = (!self.is_excused).then_some(site.now);
                 // The peer was switched off while its own command was on its way.
-                let is_mutual = self.ordered_at[peer].is_some() && self.off_at[peer] >= self.ordered_at[peer];
-                if is_mutual && !self.is_excused {
+                if self.ordered_at[peer].is_some() && self.off_at[peer] >= self.ordered_at[peer] {
                     blame.that(format!("{} and {} have switched each other off", site.name(peer), site.name(*node)));
                 }
             }
