@@ -112,7 +112,7 @@ const PARTS: &[&[&str]] = &[
     &["report"],
     &["idle"],
     &["node"],
-    &["start", "controller", "checkpoint", "io"],
+    &["start", "controller", "checkpoint", "input", "output"],
 ];
 
 /// Crates without the standard library.

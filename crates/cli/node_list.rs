@@ -74,7 +74,7 @@ fn announce(socket: &Path, change: &ListChange, yes: bool) -> Result<(), Trouble
 /// Returns the configuration that the local daemon is running. `None` if this user may not read it.
 fn running_config(socket: &Path) -> Option<Config> {
     let directory = Path::new(crate::apply::DIRECTORY);
-    let mut sources: Sources = files::read(directory).ok()?;
+    let mut sources: Sources = files::read(directory).ok().filter(|sources| sources.ha_cf.is_some())?;
     if let Ok(Reply::Status { status }) = ask(socket, &Request::Status, PATIENCE) {
         sources.nodeinfo = Some(status.local);
     }

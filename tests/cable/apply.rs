@@ -86,6 +86,20 @@ fn a_change_reaches_every_node_and_can_be_rolled_back() {
     assert_undisturbed(&bench, since);
 }
 
+/// Harm: files that wait for a restart cannot be taken back, and surprise the operator at the next boot.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_version_that_waits_for_a_restart_can_be_rolled_back() {
+    let bench = Bench::address("");
+    let before = file(&bench, "b", "ha.cf");
+    edit(&bench, "a", "ha.cf", |text| text + "gate no\n");
+    assert!(run(&bench, "a", &["apply", "--yes"], 0).contains("restart"));
+    assert!(file(&bench, "b", "ha.cf").contains("gate no"));
+    run(&bench, "b", &["apply", "--yes"], 1);
+    assert!(run(&bench, "b", &["rollback", "--yes"], 0).contains("Version 3 is installed"));
+    assert_eq!(["a", "b"].map(|node| file(&bench, node, "ha.cf")), [before.clone(), before]);
+}
+
 /// Harm: a node returns with last week's files, or brings back a version that a reload has replaced since.
 #[test]
 #[ignore = "needs root: ./run test"]

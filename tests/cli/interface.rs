@@ -63,6 +63,8 @@ fn every_json_member_is_documented() {
                     prefix.is_some() || elsewhere,
                     "{name} is new: say where it stands in the JSON, and document it"
                 );
+            } else if line == "}" {
+                prefix = None;
             } else if let (Some(prefix), Some(rest), false) = (prefix, line.strip_prefix("    pub "), was_hidden) {
                 let key = format!("`{prefix}{}`", rest.split(':').next().unwrap());
                 checked += 1;

@@ -270,14 +270,33 @@ fn a_reload_refuses_only_what_is_part_of_who_the_cluster_is() {
         let refusals = reload_refusals(&old, &new);
         assert!(refusals.len() == 1 && refusals[0].contains(words) && refusals[0].contains("restart"), "{refusals:?}");
     }
-    for (new, words) in [
-        (renamed, "cluster's name"),
-        (alone, "a pair is not made smaller"),
-        (turned, "alpha, beta"),
-        (moved, "this machine's name"),
-    ] {
+    for (new, words) in [(alone, "a pair is not made smaller"), (turned, "alpha, beta")] {
+        let refusal = hearth_config::list_refusal(&old.cluster.nodes, &new.cluster.nodes);
+        assert!(refusal.as_ref().is_some_and(|it| it.contains(words)), "{refusal:?}");
+    }
+    for (new, words) in [(renamed, "cluster's name"), (moved, "this machine's name")] {
         let refusals = reload_refusals(&old, &new);
         assert!(refusals.len() == 1 && refusals[0].contains(words), "{refusals:?}");
+    }
+}
+
+/// Harm: in the middle of a change, one node cannot hear the other or calls it dead between two heartbeats.
+#[test]
+fn the_step_between_two_files_works_with_both() {
+    let step = |old: &str, new: &str| {
+        let [old, new] = [old, new].map(|lines| format!("node alpha beta\n{lines}"));
+        let bridge = hearth_config::bridge((&old, &config(&old, "").cluster), (&new, &config(&new, "").cluster))?;
+        Some((config(&bridge.ha_cf, "").cluster, bridge.needs_all_nodes))
+    };
+    assert!(step("bcast eth0\n", "bcast eth0\nucast eth0 192.0.2.2\n").is_none());
+    assert!(step("bcast eth0\nkeepalive 1\ndeadtime 5\n", "bcast eth0\nkeepalive 2\ndeadtime 10\n").is_none());
+    let (ports, needs_all) = step("bcast eth0", "udpport 695\nbcast eth0\n").unwrap();
+    let bcast = |port| Medium::Bcast { interface: "eth0".into(), port };
+    assert_eq!((ports.media, needs_all), (vec![bcast(694), bcast(695)], true));
+    let (slow, fast) = ("bcast eth0\nkeepalive 2\ndeadtime 10\n", "bcast eth0\nkeepalive 100ms\ndeadtime 1\n");
+    for (old, new) in [(slow, fast), (fast, slow)] {
+        let timing = step(old, new).unwrap().0.timing;
+        assert_eq!((timing.keepalive, timing.deadtime), (Duration::from_millis(100), Duration::from_secs(10)));
     }
 }
 

@@ -107,16 +107,14 @@ impl World {
             Output::ReplyLater { token, reply, more } => self.answered(node, token, reply.get().clone(), more),
             Output::Plan { number, .. } => self.plan(node, number),
             Output::Event(event) => self.take_event(node, event),
-            // The simulator commits no versions: tests/cable covers them with real files.
-            Output::InstallVersion { .. } | Output::FromPeer { .. } => {}
             Output::Halt { .. } => {
-                machine.halted = true;
-                machine.absent_since = Some(now);
+                (machine.halted, machine.absent_since) = (true, Some(now));
                 machine.lose_daemon();
                 self.close_watchdog(node);
             }
-            Output::AdoptAddresses { .. } | Output::Guard { .. } | Output::Announce { .. } | Output::Persist { .. } => {
-            }
+            Output::AdoptAddresses { .. } | Output::Guard { .. } | Output::Announce { .. } => {}
+            // The simulator commits no versions: tests/cable covers them with real files.
+            Output::Persist { .. } | Output::InstallVersion { .. } | Output::FromPeer { .. } => {}
         }
     }
 

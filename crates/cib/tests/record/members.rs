@@ -138,7 +138,7 @@ fn entries(it: &Cluster) -> Vec<(&'static str, Entry)> {
         ("", Entry::Failback { request: request(1), groups: vec!["10.0.0.1".into()], by: "root".into() }),
         ("", Entry::Clear { request: request(1), subject: ClearSubject::All }),
         ("it", maintain(request(1))),
-        ("version", Entry::Version { request: request(1), version: crate::versions::version(1, 7) }),
+        ("", Entry::Version { request: request(1), version: crate::versions::version(1, 7) }),
         ("standby", Entry::Override { request: request(1), change: Override::Standby(name()), by: "root".into() }),
         ("", Entry::Limit { group: "10.0.0.1".into(), from: Some("web".into()), reason: "test".into() }),
         ("", Entry::Graph { digest: it.0.digest, source: Default::default() }),

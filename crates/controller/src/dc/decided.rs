@@ -122,15 +122,7 @@ fn tell_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry
             (Severity::Info, "failure-aged", resource.to_string(), text)
         }
         Entry::Maintain { subject, begins, order, .. } => maintenance(subject, *begins, &order.by),
-        Entry::Version { version, .. } => {
-            let is_listed = cluster.record().is_some_and(|record| record.versions.list.contains(version));
-            if !is_listed || !version.kind.is_installed() {
-                return;
-            }
-            let hearth_types::ConfigVersion { number, by, node, comment, .. } = version;
-            let text = format!("Configuration version {number} was applied by {by} on {node}: {comment}.");
-            (Severity::Info, "version-applied", "record".to_owned(), text)
-        }
+        Entry::Version { version, .. } => return note_version(cluster, fx, now, version),
         Entry::Rewrite { by, .. } => {
             let text = format!("resources.crm was changed by {by}.");
             (Severity::Info, "resources-changed", "record".to_owned(), text)
@@ -143,6 +135,15 @@ fn tell_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry
         }
     };
     fx.events.note(now, severity, name, subject, text);
+}
+
+/// Reports a version that the nodes will install, unless it has lost a race.
+fn note_version(cluster: &Cluster, fx: &mut Effects, now: Timestamp, version: &hearth_types::ConfigVersion) {
+    if version.kind.is_installed() && cluster.record().is_some_and(|record| record.versions.list.contains(version)) {
+        let hearth_types::ConfigVersion { number, by, node, comment, .. } = version;
+        let text = format!("Configuration version {number} was applied by {by} on {node}: {comment}.");
+        fx.events.note(now, Severity::Info, "version-applied", "record".to_owned(), text);
+    }
 }
 
 /// Why groups may leave another node. This one has told of its own cables when it happened.

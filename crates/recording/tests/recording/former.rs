@@ -41,15 +41,17 @@ const ELSEWHERE: [(&str, &str, &str); 2] =
     [("alone", "peer_addresses", "cluster"), ("keeping", "announce_burst", "fx")];
 
 /// What 0.1.0 did not have.
-const NEW: [&str; 9] = [
+const NEW: [&str; 11] = [
     "cluster boot_wall_ms",
     "cluster counted_before",
     "cluster failed_at",
     "cluster heard_from",
     "dc placements",
+    "dc stop_reasons",
     "resources attributes",
     "resources notices",
     "resources watched_said",
+    "installer",
     "rewriting",
 ];
 
@@ -85,6 +87,7 @@ fn a_checkpoint_of_0_1_0_makes_the_same_node() {
         let resumed = resume(&as_0_1_0_wrote(controller, held, used_on)).unwrap_or_else(|why| panic!("{why}"));
         let mut wanted = state(controller).expect("at rest");
         wanted["fencing"]["right"] = serde_json::from_str(right).expect("JSON");
+        wanted["dc"].as_object_mut().expect("a struct").remove("stop_reasons");
         assert_eq!(state(&resumed).expect("at rest"), wanted);
     }
 }

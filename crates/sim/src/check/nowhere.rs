@@ -8,7 +8,6 @@ use crate::disk::DiskMode;
 use crate::layout::{Supplies, ms};
 use crate::shared::PathMode;
 use crate::site::Site;
-use hearth_cib::Record;
 use hearth_types::{GroupId, GroupSpec, ResourceKind, ResourceSpec, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -120,8 +119,8 @@ impl Nowhere {
         let records = || up.iter().filter_map(|node| site.machines[*node].controller.as_ref()?.record());
         // Maintenance (R-TAKE-10) and a group that the cluster has not agreed on yet are an operator's business.
         let is_wanted =
-            |record: &Record| record.maintenance_of(&group.id).is_none() && record.model.group(&group.id).is_some();
-        calm && records().all(is_wanted)
+            records().all(|it| it.maintenance_of(&group.id).is_none() && it.model.group(&group.id).is_some());
+        calm && is_wanted
             && group.resources.iter().all(is_sound)
             && up.iter().copied().all(is_healthy)
             && (down.is_empty() || is_failover_promised(site, group, up, down))
