@@ -145,3 +145,11 @@ pub fn forget_voter(disk: &mut Disk, name: &str) {
     }
     disk.state = Some(state.to_string());
 }
+
+impl Disk {
+    /// Returns true if writes complete promptly. A write that began while the disk hung ends in its own time.
+    pub(crate) fn works(&self, now: hearth_types::Timestamp) -> bool {
+        let hangs = self.writing && now.since(self.began_at) > crate::layout::ms(100);
+        self.mode == DiskMode::Fast && !self.failed && !hangs
+    }
+}

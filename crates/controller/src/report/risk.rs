@@ -85,7 +85,10 @@ impl View<'_> {
         let (record, list) = (self.cluster.ledger().record()?, enumerate(&names));
         let is_alive = |node: &&NodeView| self.cluster.members().is_alive(&NodeName::new(&node.name));
         let is_unfenced = record.permit.map(|it| self.cluster.permit_meant(it)) == Some(PermitKind::Unfenced);
-        let (state, remedy) = if let Some(refused) = refused_lately(self.cluster, now) {
+        let (state, remedy) = if self.cluster.any_refused_words(now).is_some() {
+            // The sentence about the refusal precedes this one, and has the remedy.
+            ("not a member", String::new())
+        } else if let Some(refused) = refused_lately(self.cluster, now) {
             ("offline", refused)
         } else if offline.iter().all(is_alive) {
             ("not a member yet", format!("If this lasts, run `hearth status` on {list}."))
@@ -106,7 +109,7 @@ impl View<'_> {
         } else {
             ""
         };
-        Some(format!("{}{consequence}. {remedy}", clause_about(&names, state)?))
+        Some(format!("{}{consequence}. {remedy}", clause_about(&names, state)?).trim_end().to_owned())
     }
 
     /// Returns sentences about the first group that no other node could take over, with the obstacle of the first such node.

@@ -12,6 +12,8 @@ impl Ledger {
         if self.stopped || self.durable.epoch.is_some() {
             return;
         }
+        // A reload has no effect while an accepted proposal stands in its way, and that proposal may have been given up since.
+        self.founding.reconfigure(self.params.nodes.clone(), self.params.digest);
         let (nonce, mut steps) = (self.next_nonce().0, Vec::new());
         self.founding.poll(now, reachable, waited_for, nonce, &mut steps);
         self.found(nonce, steps);

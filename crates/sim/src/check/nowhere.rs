@@ -4,7 +4,6 @@
 
 use super::{Blame, Checker, Seen};
 use crate::act::{Act, SwitchMode};
-use crate::disk::DiskMode;
 use crate::layout::{Supplies, ms};
 use crate::shared::PathMode;
 use crate::site::Site;
@@ -12,7 +11,8 @@ use hearth_types::{GroupId, GroupSpec, ResourceKind, ResourceSpec, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The time within which a group must run: initdead (1.5 s) or deadtime, and about 100 ms for each script.
+/// The time within which a group must run: initdead (1.5 s) or deadtime, and about 100 ms for each script. A cluster with a
+/// longer deadtime gets three of those.
 const SERVED_WITHIN: Duration = ms(4000);
 /// Groups are placed in batches: the size of one, and how long it may take.
 const BATCH: (usize, Duration) = (32, ms(500));
@@ -80,7 +80,12 @@ impl Nowhere {
             let since = *self.since.entry(group.id.clone()).or_insert(site.now);
             // A watchdog proves a node off only after its timeout, and the last pet may have come with the loss.
             let reset = site.layout.reset_after().filter(|_| !down.is_empty()).unwrap_or_default() * 5 / 2;
-            if site.now.since(since) > SERVED_WITHIN + reset + BATCH.1 * (groups.len() / BATCH.0) as u32 {
+            let within = SERVED_WITHIN.max(site.layout.timing.deadtime * 3);
+            // The survivor of a fenced pair may have to wait for the turn of the node that is down.
+            let settings = &site.machines[*able].config.cluster;
+            let turn = |node: &usize| settings.fencing.turn(&site.layout.names[*node], &settings.local, Duration::ZERO);
+            let turn = down.first().filter(|_| site.is_pair()).map_or(Duration::ZERO, turn);
+            if site.now.since(since) > within + turn + reset + BATCH.1 * (groups.len() / BATCH.0) as u32 {
                 let (id, name) = (&missing.id, site.name(*able));
                 blame.that(format!("{name} could serve {id}, and nobody has since {since}"));
                 self.since.clear();
@@ -103,9 +108,7 @@ impl Nowhere {
         let pass = |from, to| networks().any(|link| site.carries(from, to, link));
         let is_healthy = |node: usize| {
             let machine = &site.machines[node];
-            // A write that began on a disk that hung ends in its own time.
-            let hangs = machine.disk.writing && site.now.since(machine.disk.began_at) > EVERY;
-            let disk = machine.disk.mode == DiskMode::Fast && !machine.disk.failed && !hangs;
+            let disk = machine.disk.works(site.now);
             let agents = machine.agents.trouble == 0 && machine.agents.flaws.is_empty();
             let is_current = machine.package == hearth_wire::NEWEST_VERSION;
             let files = machine.variant == site.machines[up[0]].variant && is_current;
@@ -120,7 +123,11 @@ impl Nowhere {
         // Maintenance (R-TAKE-10) and a group that the cluster has not agreed on yet are an operator's business.
         let is_wanted =
             records().all(|it| it.maintenance_of(&group.id).is_none() && it.model.group(&group.id).is_some());
+        // Constraints and `on_fail` may ask for a resource to stay down. The checkers in `crm` judge the former.
+        let may_stay_down = !site.layout.crm.is_empty()
+            || (!site.layout.failing.is_empty() && records().any(|it| !it.failures.is_empty()));
         calm && is_wanted
+            && !may_stay_down
             && group.resources.iter().all(is_sound)
             && up.iter().copied().all(is_healthy)
             && (down.is_empty() || is_failover_promised(site, group, up, down))

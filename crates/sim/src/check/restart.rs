@@ -3,7 +3,6 @@
 
 use super::{Blame, Checker, Seen};
 use crate::act::Act;
-use crate::disk::DiskMode;
 use crate::layout::ms;
 use crate::network::Quality;
 use crate::shared::PathMode;
@@ -43,6 +42,9 @@ impl Checker for Restart {
             Seen::Act(act) => {
                 if let Act::Clone(node, there) = act {
                     let _ = if *there { self.clones.insert(*node) } else { self.clones.remove(node) };
+                }
+                if let Act::Stop(node) = act {
+                    self.disturbed_at.insert(*node, site.now);
                 }
                 if is_intervention(act) {
                     self.disturbed_at.extend(site.nodes().map(|node| (node, site.now)));
@@ -118,7 +120,7 @@ fn is_intervention(act: &Act) -> bool {
 fn is_fit(site: &Site, node: usize) -> bool {
     let machine = &site.machines[node];
     let is_current = machine.package == hearth_wire::NEWEST_VERSION;
-    machine.lives() && machine.disk.mode == DiskMode::Fast && !machine.disk.failed && is_current
+    machine.lives() && machine.disk.works(site.now) && is_current
 }
 
 fn is_healthy(site: &Site, node: usize) -> bool {

@@ -35,7 +35,7 @@ fn the_last_of_three_is_told_what_it_cannot_use() {
     cluster.power_off(B);
     cluster.run(ms(3000));
     let said = cluster.status(C).summary;
-    assert!(said.contains("too few nodes hear each other") && !said.contains("confirm-off"), "{said}");
+    assert!(said.contains("no quorum") && !said.contains("confirm-off"), "{said}");
 }
 
 #[test]

@@ -251,7 +251,7 @@ fn a_machine_that_was_taken_out_comes_back_with_its_old_files() {
     cluster.start(3);
     cluster.run(ms(6000));
     let status = cluster.status(3);
-    assert!(status.summary.starts_with("This node is not a member: ha.cf of a does not name d"), "{}", status.summary);
+    assert!(status.summary.contains("This node is not a member: ha.cf of a does not name d"), "{}", status.summary);
     assert!(
         status.notes.iter().any(|note| note.contains("ha.cf of a does not name d, which was removed")),
         "{:?}",

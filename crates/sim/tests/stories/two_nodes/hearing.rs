@@ -91,8 +91,8 @@ fn r_mem_6_an_owner_whose_peer_has_another_key_says_so_first() {
     }
     let token = cluster.request(A, Request::Status);
     let Some(Reply::Status { status }) = cluster.answered(token) else { panic!("no status\n{}", cluster.story()) };
-    let first = "b (10.0.1.2) is alive, but the keys differ";
-    assert!(status.summary.starts_with(first), "{}", status.summary);
+    let first = "10.0.0.50 is running on a. b (10.0.1.2) is alive, but the keys differ";
+    assert!(status.summary.starts_with(first) && !status.summary.contains("offline"), "{}", status.summary);
     let later = cluster.status(A).summary;
     assert!(later.starts_with(first), "whoever watches is told something else: {later}");
     assert_eq!(cluster.owner(), Some(A));

@@ -159,7 +159,7 @@ fn a_standby_that_was_taken_back_is_half_understood() {
         "{}",
         cluster.story()
     );
-    assert!(says(&cluster, A, "but b is offline: nobody could take over"), "{}", cluster.story());
+    assert!(says(&cluster, A, "b is not a member yet, so there is no standby"), "{}", cluster.story());
     assert!(says(
         &cluster,
         B,
