@@ -82,6 +82,12 @@ impl Default for Disk {
 }
 
 impl Disk {
+    /// Returns true if writes complete promptly. A write that began while the disk hung ends in its own time.
+    pub(crate) fn works(&self, now: Timestamp) -> bool {
+        let hangs = self.writing && now.since(self.began_at) > ms(100);
+        self.mode == DiskMode::Fast && !self.failed && !hangs
+    }
+
     /// Makes durable.
     pub fn put(&mut self, state: Option<String>, log: Vec<String>) {
         if let Some(state) = state {
@@ -144,12 +150,4 @@ pub fn forget_voter(disk: &mut Disk, name: &str) {
         voters.retain(|voter| voter["name"] != name);
     }
     disk.state = Some(state.to_string());
-}
-
-impl Disk {
-    /// Returns true if writes complete promptly. A write that began while the disk hung ends in its own time.
-    pub(crate) fn works(&self, now: hearth_types::Timestamp) -> bool {
-        let hangs = self.writing && now.since(self.began_at) > crate::layout::ms(100);
-        self.mode == DiskMode::Fast && !self.failed && !hangs
-    }
 }
