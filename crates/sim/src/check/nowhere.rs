@@ -24,6 +24,8 @@ const EVERY: Duration = ms(100);
 pub struct Nowhere {
     next_at: Timestamp,
     since: BTreeMap<GroupId, Timestamp>,
+    /// The nodes that had power at the last check. A power switch changes that without an act.
+    up: Vec<usize>,
     /// Nodes that have a duplicate on the network.
     clones: BTreeSet<usize>,
     /// Daemons that were told to stop, by the number of their run.
@@ -63,6 +65,9 @@ impl Checker for Nowhere {
 impl Nowhere {
     fn check(&mut self, site: &Site, blame: &mut Blame<'_>) {
         let (up, down): (Vec<usize>, Vec<usize>) = site.nodes().partition(|node| site.machines[*node].powered);
+        if std::mem::replace(&mut self.up, up.clone()) != up {
+            self.since.clear();
+        }
         let Some(first) = up.first().map(|node| &site.machines[*node]) else { return self.since.clear() };
         let groups = &site.layout.variants[first.variant];
         let is_served = |spec: &ResourceSpec| match spec.address() {
