@@ -38,6 +38,7 @@ mod list;
 mod many;
 mod matrix;
 mod migration;
+mod node_checks;
 mod orders;
 mod pill;
 mod places;

@@ -25,8 +25,20 @@ pub async fn run(program: &Path, mut env: Vec<(OsString, OsString)>, timeout: Du
             *value = one_line(&value.to_string_lossy()).into();
         }
     }
-    let invocation =
-        Invocation { program: program.to_owned(), args: Vec::new(), env, stdin: None, timeout, grace: GRACE };
+    call(program, Vec::new(), env, timeout).await
+}
+
+/// Runs a program as [`run`] does, with arguments and an unchanged environment.
+///
+/// # Errors
+/// It cannot be run, exited with another code than 0, or was ended.
+pub async fn call(
+    program: &Path,
+    args: Vec<OsString>,
+    env: Vec<(OsString, OsString)>,
+    timeout: Duration,
+) -> Result<String, String> {
+    let invocation = Invocation { program: program.to_owned(), args, env, stdin: None, timeout, grace: GRACE };
     let done = process::run(&invocation, Cancel::never()).await.map_err(|error| error.to_string())?;
     match exit(&done, "it", timeout)? {
         0 => Ok(said(&done).trim_start_matches("; it said: ").to_owned()),

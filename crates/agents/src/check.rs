@@ -96,7 +96,7 @@ async fn start(scripts: &Scripts, check: &Check<'_>, timeout: Duration, begun: &
 }
 
 /// One question; else what is wrong, for people.
-async fn ask(scripts: &Scripts, check: &Check<'_>, timeout: Duration) -> Result<(), String> {
+pub(crate) async fn ask(scripts: &Scripts, check: &Check<'_>, timeout: Duration) -> Result<(), String> {
     let asked = async {
         match check {
             Check::Connect(server) => connect(server).await.map(drop),
@@ -104,6 +104,8 @@ async fn ask(scripts: &Scripts, check: &Check<'_>, timeout: Duration) -> Result<
                 let stream = connect(server).await?;
                 fetch_page(stream, *tls, server, path, *text).await.map_err(|why| format!("{} {why}", name(check)))
             }
+            Check::Process(name) => crate::node_check::find_process(name).map(drop),
+            Check::Carrier(interface) => crate::node_check::carrier(interface),
             Check::Command { program, args } => command(scripts, program, args, timeout).await,
         }
     };
@@ -117,7 +119,7 @@ fn name(check: &Check<'_>) -> String {
     match check {
         Check::Connect(server) => server.to_string(),
         Check::Http { tls, server, path, .. } => format!("{}://{server}{path}", if *tls { "https" } else { "http" }),
-        Check::Command { program, .. } => (*program).to_owned(),
+        Check::Command { program: name, .. } | Check::Process(name) | Check::Carrier(name) => (*name).to_owned(),
     }
 }
 

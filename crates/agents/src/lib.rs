@@ -25,6 +25,7 @@ pub mod filesystem;
 pub mod http;
 mod lives;
 pub mod manual;
+pub mod node_check;
 mod operation;
 pub mod process;
 mod queue;

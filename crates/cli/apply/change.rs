@@ -158,6 +158,10 @@ fn review(cluster: &Cluster<'_>, goal: Goal, options: &ChangeOptions) -> Result<
     notes.extend(
         cluster.history.offline.iter().map(|node| format!("{node} is offline, and gets the files when it returns")),
     );
+    for (node, check) in checks.iter().filter(|(_, check)| check.missing.is_some()) {
+        let failure = |(name, reason)| format!("{name} fails on {node} ({reason}), so its group will not run there");
+        notes.extend(check.failing_checks.iter().map(failure));
+    }
     let names: BTreeSet<&str> = running.iter().flat_map(|(_, old)| changed_files(old, &files)).collect();
     let names = if names.is_empty() { "no file changed".to_owned() } else { Vec::from_iter(names).join(", ") };
     let warnings: BTreeSet<&String> = checks.iter().flat_map(|(_, check)| &check.warnings).collect();
@@ -192,6 +196,13 @@ fn refuse_risks(checks: &[(&str, FileCheck)], is_rollback: bool) -> Result<(), T
         let text =
             format!("no online node has the agent of {resource}, and a running resource would be stopped for it");
         return refusal(text, "correct the name or install the agent".to_owned());
+    }
+    let mut failing =
+        checks.iter().filter(|(_, check)| check.missing.is_some()).map(|(_, check)| &check.failing_checks);
+    let mut first = failing.next().into_iter().flatten();
+    if let Some((name, reason)) = first.find(|(name, _)| failing.clone().all(|others| others.contains_key(*name))) {
+        let text = format!("the new check {name} fails on every online node ({reason}), so its group could not run");
+        return refusal(text, "correct the check or start what it tests".to_owned());
     }
     match checks.iter().find(|(_, check)| check.overwrites_edits) {
         Some((node, _)) => refusal(

@@ -4,6 +4,7 @@ use super::forecast::{Forecast, Home};
 use crate::page::Page;
 use hearth_config::{Config, Environment, FenceDevice, FileKind, PingTarget};
 use hearth_runtime::files::System;
+use hearth_types::resource::check::Schedule;
 use hearth_types::{AgentClass, AutoFailback, GroupSpec, NodeName, ResourceKind, ResourceSpec, ScriptName};
 
 /// Every link, ping node, group and fence device.
@@ -32,6 +33,9 @@ pub(super) fn write(page: &mut Page, config: &Config, forecast: &Forecast<'_>, m
             let line = format!("      {:<40} {}", resource.id.to_string(), what(resource, machine));
             page.put(&hearth_config::masked(FileKind::Haresources, &line)).end();
         }
+        for (word, effect) in observers(config, group) {
+            page.put(&hearth_config::masked(FileKind::Haresources, &format!("      {word:<40} {effect}"))).end();
+        }
     }
     if cluster.fencing.is_configured() {
         page.heading("Fence devices, and what they are told:");
@@ -39,6 +43,19 @@ pub(super) fn write(page: &mut Page, config: &Config, forecast: &Forecast<'_>, m
     for device in &cluster.fencing.devices {
         page.put(&format!("  * {}", device_line(device))).end();
     }
+}
+
+/// Returns the node checks and hooks of a group, each with its effect.
+pub(super) fn observers(config: &Config, group: &GroupSpec) -> Vec<(String, String)> {
+    let checks = config.graph.checks().get(&group.id).into_iter().flatten().map(|check| {
+        let Schedule { interval, rise, fall, .. } = check.schedule;
+        let effect = if check.is_required { "required" } else { "preferred" };
+        (check.attribute.clone(), format!("{effect}; runs on every node every {interval:?}, fall {fall}, rise {rise}"))
+    });
+    let hooks = config.hooks.get(&group.id).into_iter().flatten();
+    let hooks = hooks
+        .map(|hook| (format!("notify::{}", hook.program), "called on each node when the state changes".to_owned()));
+    checks.chain(hooks).collect()
 }
 
 fn ping(target: &PingTarget) -> String {
@@ -73,7 +90,9 @@ pub(super) fn home<'a>(config: &'a Config, group: &'a GroupSpec) -> Home<'a> {
         AutoFailback::Off => "; stays where it is when that machine is back",
     };
     let ends = if is_closed(config, group) { ", else nowhere" } else { "" };
-    let text = format!("on {}{ends}{stays}", names.join(", else "));
+    let delay = config.graph.failback_delay().filter(|_| names.len() > 1);
+    let delay = delay.map(|delay| format!(" for {delay:?}")).unwrap_or_default();
+    let text = format!("on {}{ends}{stays}{delay}", names.join(", else "));
     let is_pinned = order.len() == 1 && is_closed(config, group);
     Home { nodes: order, fails_back: config.resources.auto_failback == AutoFailback::On, is_pinned, text }
 }

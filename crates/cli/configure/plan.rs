@@ -69,6 +69,9 @@ fn plan(socket: &Path, directory: &Path, config: &Config) -> Result<Plan, Troubl
         format!("the agent of {name} reports a promotion score; its real scores may promote another node")
     };
     let mut assumptions: Vec<String> = trace.assumed_scores.iter().map(score).collect();
+    if !config.graph.checks().is_empty() {
+        assumptions.push("the checks of needs:: and prefers:: keep their results, and new ones pass".to_owned());
+    }
     if trace.resumes_management {
         assumptions.push(
             "no parameter was changed while its resource was unmanaged; such a resource will restart now".to_owned(),

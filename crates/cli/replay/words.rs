@@ -81,6 +81,10 @@ pub(crate) fn input(input: &Input) -> String {
         Input::PeerAddress { node, address } => format!("{node} has the address {address}"),
         Input::RequestEnded { token } => format!("whoever asked request {token} is gone"),
         Input::Reconfigured(_) | Input::Installed { .. } => "the files were read again".to_owned(),
+        Input::CheckResult { name, result } => {
+            format!("{name}: {}", result.as_ref().err().map_or("passes", String::as_str))
+        }
+        Input::HookFailed { text, .. } => text.clone(),
         Input::NotInstalled { number, reason } => format!("version {number} is not in effect: {reason}"),
         Input::ToPeer { node, payload } => format!("{} encrypted bytes for {node}", payload.len()),
         Input::ListChanged { id, result: Ok(_) } => format!("change {id} of the list of nodes can be, or was, written"),
@@ -159,6 +163,8 @@ fn one(output: &Output) -> Option<String> {
         Output::WriteResources { id, .. } => format!("change {id}, of resources.crm: write it"),
         Output::Reply { token, .. } => format!("answer to request {token}"),
         Output::InstallVersion { version, .. } => format!("install version {}", version.number),
+        Output::RunChecks { checks } => format!("run {} node checks", checks.len()),
+        Output::Notify(change) => format!("notify {} {}", change.name, change.state.as_str()),
         Output::FromPeer { node, payload } => format!("{} encrypted bytes from {node}", payload.len()),
         Output::Halt { reason } => format!("end: {reason}"),
         Output::Event(_) => return None,

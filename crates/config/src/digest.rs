@@ -83,7 +83,7 @@ pub fn digest(config: &Config) -> (u64, u64) {
             level.iter().for_each(|position| hash.number(*position as u64));
         }
     }
-    (hash.0, resources(&config.resources, &config.rules))
+    (hash.0, resources(&config.resources, &config.rules, &config.graph))
 }
 
 fn medium(hash: &mut Fnv, medium: &Medium) {
@@ -104,7 +104,7 @@ fn medium(hash: &mut Fnv, medium: &Medium) {
     }
 }
 
-fn resources(model: &ResourceModel, rules: &Rules) -> u64 {
+fn resources(model: &ResourceModel, rules: &Rules, graph: &crate::Graph) -> u64 {
     let mut hash = Fnv::new();
     hash.byte(match model.auto_failback {
         AutoFailback::Off => 0,
@@ -122,6 +122,15 @@ fn resources(model: &ResourceModel, rules: &Rules) -> u64 {
     if !rules.is_empty() {
         hash.number(rules.digest());
     }
+    for (group, checks) in graph.checks() {
+        for check in checks {
+            let schedule = check.schedule;
+            hash.texts([group.as_str(), &check.attribute].into_iter());
+            [schedule.interval, schedule.timeout].into_iter().for_each(|span| hash.span(span));
+            [schedule.rise, schedule.fall].into_iter().for_each(|count| hash.number(count.into()));
+        }
+    }
+    graph.failback_delay().into_iter().for_each(|delay| hash.span(delay));
     hash.0
 }
 

@@ -6,6 +6,7 @@ mod builtin;
 mod check;
 mod mounts;
 mod native;
+mod observers;
 mod ocf;
 mod strange;
 
@@ -29,6 +30,7 @@ use hearth_types::{
     ResourceSpec, ScriptName,
 };
 pub use native::table::{Handling, Parameter, REPLACED_AGENTS, ReplacedAgent};
+pub(crate) use observers::Observers;
 pub(crate) use ocf::Param;
 
 /// What ha.cf says about every resource.
@@ -76,9 +78,10 @@ pub(crate) struct Reader<'a> {
     mount_policies: &'a mut BTreeMap<String, MountPolicy>,
     /// The groups that have an alias, each with it and its location.
     aliases: Vec<(GroupId, String, Range<usize>)>,
+    observers: Observers,
 }
 
-/// Reads the file, and returns its groups and their aliases.
+/// Reads the file, and returns its groups, their aliases, and their checks and hooks.
 pub(crate) fn parse(
     sources: &Sources,
     nodes: Nodes<'_>,
@@ -86,7 +89,7 @@ pub(crate) fn parse(
     environment: &dyn Environment,
     mount_policies: &mut BTreeMap<String, MountPolicy>,
     report: &mut Report,
-) -> (Vec<GroupSpec>, BTreeMap<GroupId, String>) {
+) -> (Vec<GroupSpec>, BTreeMap<GroupId, String>, Observers) {
     let Some(text) = &sources.haresources else {
         if sources.crm.as_deref().is_some_and(crate::crm::runs_something) {
             return Default::default();
@@ -111,7 +114,7 @@ pub(crate) fn parse(
     }
     groups.extend(reader.group(&logical));
     reader.check_aliases(&groups);
-    (groups, reader.aliases.into_iter().map(|(group, name, _)| (group, name)).collect())
+    (groups, reader.aliases.into_iter().map(|(group, name, _)| (group, name)).collect(), reader.observers)
 }
 
 fn is_ipv4ish(word: &str) -> bool {
@@ -133,7 +136,20 @@ impl<'a> Reader<'a> {
         let local = sources.nodeinfo.clone().unwrap_or_else(|| environment.host_name());
         let is_able = !nodes.witnesses.contains(&NodeName::new(local.trim()));
         let directory = sources.directory.clone();
-        Reader { text, directory, nodes, defaults, environment, is_able, report, owners, ids, mount_policies, aliases }
+        Reader {
+            text,
+            directory,
+            nodes,
+            defaults,
+            environment,
+            is_able,
+            report,
+            owners,
+            ids,
+            mount_policies,
+            aliases,
+            observers: Observers::default(),
+        }
     }
 
     fn group(&mut self, line: &[Word<'_>]) -> Option<GroupSpec> {
@@ -155,14 +171,16 @@ impl<'a> Reader<'a> {
         let preferred = self.preferred(first)?;
         let (aliases, rest): (Vec<Word<'_>>, Vec<Word<'_>>) =
             rest.iter().cloned().partition(|word| self.is_alias(word));
-        if rest.is_empty() {
+        let (observers, rest): (Vec<Word<'_>>, Vec<Word<'_>>) =
+            rest.into_iter().partition(|word| self.is_observer(word));
+        let mut resources = Vec::from_iter(rest.is_empty().then(|| self.placeholder(&observers)).flatten());
+        if rest.is_empty() && resources.is_empty() {
             self.report.push(
                 error("empty-value", first.span.clone(), format!("nothing stands behind `{}`", first.text))
                     .label("no resource")
                     .help("write what runs there: an address, a script; or remove the line"),
             );
         }
-        let mut resources = Vec::new();
         for word in &rest {
             let before = self.report.complaints.len();
             resources.extend(self.resource(word));
@@ -175,6 +193,7 @@ impl<'a> Reader<'a> {
         let id = GroupId::from(resources.first()?.id.as_str());
         self.checks_something(&rest, &resources)?;
         self.add_alias(&id, &aliases);
+        self.add_observers(&id, &observers);
         // A connection whose packet finds the address and no virtual server is refused, and lost.
         resources.sort_by_key(|resource| !self.runs_built_in(&resource.agent, &resource.args));
         Some(GroupSpec { id, preferred, resources })
@@ -241,14 +260,18 @@ impl<'a> Reader<'a> {
         Some(preferred)
     }
 
-    fn resource(&mut self, word: &Word<'_>) -> Option<ResourceSpec> {
-        self.quoted(word)?;
+    fn warn_of_secret(&mut self, word: &Word<'_>) {
         if holds_secret(word.text) {
             let told = warning("secret-in-name", word.span.clone(), "A PASSWORD STANDS IN haresources");
             let told = told.label("whoever may read this file or the list of processes knows it");
             self.report
                 .push(told.help("write it into a file of mode 600 that the script or mount reads: credentials=FILE"));
         }
+    }
+
+    fn resource(&mut self, word: &Word<'_>) -> Option<ResourceSpec> {
+        self.quoted(word)?;
+        self.warn_of_secret(word);
         let (agent, rest) = if is_ipv4ish(word.text) {
             ("IPaddr", word.text)
         } else {
@@ -345,8 +368,8 @@ impl<'a> Reader<'a> {
             None => self.lacking(word, agent)?,
         };
         let mut owns = BTreeSet::new();
-        // These only tell somebody; two of them do not disturb each other.
-        if !matches!(agent, "MailTo" | "AudibleAlarm" | "Delay") {
+        // These only notify somebody, or change nothing outside their node, so two instances do not conflict.
+        if !matches!(agent, "MailTo" | "AudibleAlarm" | "Delay" | "IProute" | "IPrule" | "VirtualMAC") {
             owns.insert(format!("script:{}", word.text));
         }
         Some(Draft { class, agent: agent.to_owned(), args, kind: ResourceKind::Script, owns })
@@ -374,9 +397,10 @@ impl<'a> Reader<'a> {
             return Some(AgentClass::Heartbeat);
         }
         let (before, behind) = agent.split_once([':', '=']).unwrap_or((agent, ""));
-        if !behind.is_empty() && (NATIVE.contains(&before) || before == "check" || exists(before)) {
+        let is_keyword = ["check", "needs", "prefers", "notify"].contains(&before);
+        if !behind.is_empty() && (NATIVE.contains(&before) || is_keyword || exists(before)) {
             let title = format!("`::` stands between `{before}` and what it is told");
-            let fix = if before == "check" { format!("check::{behind}") } else { agent.replace(['=', ':'], "::") };
+            let fix = if is_keyword { format!("{before}::{behind}") } else { agent.replace(['=', ':'], "::") };
             self.report.push(error("one-colon", span, title).help(format!("write: {fix}")).fix(fix));
             return None;
         }
@@ -442,36 +466,5 @@ fn within(word: &Word<'_>, at: Option<usize>, part: &str) -> Range<usize> {
     match at {
         Some(at) => word.span.start + at..word.span.start + at + part.len(),
         None => word.span.clone(),
-    }
-}
-
-/// `wire_check no RESOURCE` of ha.cf, applied to what haresources says.
-/// `text` is that file: a resource that stands in it and was refused needs no second complaint.
-pub(crate) fn unchecked(
-    groups: &mut [GroupSpec],
-    names: &[(String, bool, Range<usize>)],
-    text: &str,
-    report: &mut Report,
-) {
-    if names.is_empty() {
-        return;
-    }
-    let written: BTreeSet<&str> = text.split_whitespace().collect();
-    for (name, check, span) in names {
-        let mut found = false;
-        for resource in groups.iter_mut().flat_map(|group| &mut group.resources) {
-            if resource.id.as_str() == name {
-                resource.wire_check = *check;
-                found = true;
-            }
-        }
-        if !found && !written.contains(name.as_str()) && !report.counts("unknown-resource") {
-            let ids: Vec<&str> = groups.iter().flat_map(|group| &group.resources).map(|r| r.id.as_str()).collect();
-            report.push(
-                error("unknown-resource", span.clone(), format!("haresources has no resource `{name}`"))
-                    .help(format!("write it as there; it has: {}", ids.join(", ")))
-                    .nearest(name, ids.into_iter()),
-            );
-        }
     }
 }

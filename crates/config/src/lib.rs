@@ -37,6 +37,7 @@ mod source;
 mod span;
 mod stateless;
 mod transition;
+mod tuning;
 mod value;
 
 pub use advice::{advice, place_of};
@@ -81,8 +82,9 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
         file.witnesses.iter().map(|(name, _)| name.clone()).collect();
     let who = haresources::Nodes { all: &file.cluster.nodes, witnesses: &witnesses };
     let mut mounts = alloc::collections::BTreeMap::new();
-    let (mut groups, names) =
+    let (mut groups, names, haresources::Observers { mut checks, hooks, .. }) =
         haresources::parse(sources, who, &file.defaults, environment, &mut mounts, &mut resources);
+    tuning::apply(&file.tunings, &mut groups, &mut checks, &mut main);
     let mut rules = Rules::default();
     let crm = sources.crm.as_deref().filter(|text| crm::runs_something(text));
     if let Some((text, model)) = crm.zip(model) {
@@ -92,7 +94,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
         // `model` lacks the fence devices, which count when resources are balanced.
         rules = Rules::new(hearth_placement::read(text).0, crm_digest(text));
     }
-    haresources::unchecked(&mut groups, &file.unchecked, sources.haresources.as_deref().unwrap_or(""), &mut main);
+    tuning::unchecked(&mut groups, &file.unchecked, sources.haresources.as_deref().unwrap_or(""), &mut main);
     stateless::declare(&mut groups, &file.stateless, &mut main);
     stateless::declare_by_meta(&mut groups, rules.model(), &mut devices);
     let has_device = file.cluster.fencing.is_configured();
@@ -100,6 +102,13 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     let from_crm = failing::crm::settings(rules.model(), &groups, &mut devices);
     let failing = failing::policy(&file.failing, &groups, from_crm, has_device, text, &mut main);
     let mut source = crm.map(|text| crm::graph_source(text, &rules, &failing, has_device)).unwrap_or_default();
+    (source.checks, source.failback_delay) = (checks, file.failback_delay);
+    let graph =
+        Graph::compile(rules.model()).with_checks(source.checks.clone()).with_failback_delay(file.failback_delay);
+    if file.cluster.wire_version < 6 && (!source.checks.is_empty() || file.failback_delay.is_some()) {
+        let title = "needs::, prefers:: and a delay of auto_failback need protocol version 6";
+        main.push(report::error("old-wire-version", None, title).help("upgrade all nodes, and remove `wire_version`"));
+    }
     let report = if rules.is_empty() { &mut resources } else { &mut devices };
     size::check(&groups, crm, &mut source, &file.cluster.nodes, report);
     if sources.ha_cf.is_some() {
@@ -113,7 +122,6 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     complaints.sort_by_key(|complaint| (complaint.file, complaint.span.as_ref().map(|span| span.start)));
     let failed = complaints.iter().any(|complaint| complaint.level == Level::Error);
     let resources = ResourceModel { groups, auto_failback: file.auto_failback, witnesses };
-    let graph = Graph::compile(rules.model());
-    let config = Config { cluster: file.cluster, resources, rules, graph, source, failing, mounts, names, keys };
+    let config = Config { cluster: file.cluster, resources, rules, graph, source, failing, mounts, names, hooks, keys };
     Parsed { config: (!failed).then_some(config), complaints }
 }

@@ -24,7 +24,7 @@ pub struct Config {
     #[serde(default, skip_serializing_if = "Rules::is_empty")]
     pub rules: Rules,
     /// The order edges, management modes and operations of resources.crm.
-    #[serde(default, skip_serializing_if = "hearth_graph::Graph::is_empty")]
+    #[serde(default, skip_serializing_if = "hearth_graph::Graph::is_default")]
     pub graph: hearth_graph::Graph,
     /// The form in which the cluster state stores `rules`, `graph` and the failure settings of resources.crm.
     #[serde(default, skip_serializing_if = "hearth_graph::Source::is_empty")]
@@ -38,6 +38,9 @@ pub struct Config {
     /// The aliases that `name::` gives to groups of haresources. They are local, and no part of the digest.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub names: BTreeMap<hearth_types::GroupId, String>,
+    /// The programs of `notify::`. They are local, and no part of the digest.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub hooks: BTreeMap<hearth_types::GroupId, Vec<Hook>>,
     /// authkeys. Never serialised: whatever is written down of a node is read by others than those who may sign.
     #[serde(skip)]
     pub keys: Keys,
@@ -49,6 +52,17 @@ impl Config {
     pub fn is_gated(&self) -> bool {
         self.cluster.gate && !self.resources.is_witness(&self.cluster.local)
     }
+}
+
+/// A program that is told when the state of a group changes on this node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Hook {
+    /// Its full path.
+    pub program: String,
+    /// The arguments that precede those of the change.
+    pub args: Vec<String>,
+    /// The longest time of one call.
+    pub timeout: Duration,
 }
 
 /// What ha.cf says.

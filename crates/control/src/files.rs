@@ -133,6 +133,8 @@ pub struct FileCheck {
     pub undone: Vec<String>,
     /// New resources whose agent is missing here, and for which a running resource would be stopped. `None` on a witness.
     pub missing: Option<Vec<String>>,
+    /// The new checks of `needs::` that fail here, each with the reason.
+    pub failing_checks: BTreeMap<String, String>,
     /// Whether the resources in the running files of this node are those that the cluster runs.
     pub is_current: bool,
     /// Whether the files on disk have edits that were never loaded, and that these files would replace.

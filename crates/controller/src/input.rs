@@ -266,6 +266,20 @@ pub enum Input {
         /// The bytes.
         payload: Vec<u8>,
     },
+    /// A check of [`Output::RunChecks`] has its first result, or another one.
+    CheckResult {
+        /// Its word in haresources.
+        name: String,
+        /// The error is the reason for the failure.
+        result: Result<(), String>,
+    },
+    /// A call of [`Output::Notify`] has failed.
+    HookFailed {
+        /// The program.
+        program: String,
+        /// The call and the reason.
+        text: String,
+    },
 }
 
 /// Carrier of an interface.

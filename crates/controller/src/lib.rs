@@ -53,4 +53,5 @@ pub use lease::disk_claim::{TiebreakerOrder, TiebreakerSeen};
 pub use lease::fence_slot::{SlotOrder, SlotSeen};
 pub use lease::repeater::Repeater;
 pub use output::Output;
+pub use resources::hooks::{HookState, Notification};
 pub use start::{Start, StartError, TimerKind};

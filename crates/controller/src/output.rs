@@ -209,6 +209,13 @@ pub enum Output {
         /// The bytes.
         payload: Vec<u8>,
     },
+    /// Run exactly these node checks from now on, and report each change as [`Input::CheckResult`].
+    RunChecks {
+        /// The checks by their words in haresources.
+        checks: BTreeMap<String, hearth_types::resource::check::Schedule>,
+    },
+    /// Call the hooks of a group, after all earlier calls. A failure is reported as [`Input::HookFailed`].
+    Notify(Box<crate::Notification>),
     /// Make this on another thread, then say [`Input::Planned`].
     #[serde(skip_deserializing)]
     Plan {

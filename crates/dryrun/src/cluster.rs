@@ -180,8 +180,19 @@ impl<'a> Cluster<'a> {
         self.apply(&Entry::Configure { model, digest: hearth_config::digest(config).1, nodes })?;
         (self.alive.rules, self.alive.failing) = (config.rules.clone(), config.failing.clone());
         self.alive.graph = config.graph.clone();
+        self.assume_checks_pass();
         self.broadcast_configuration();
         Ok(())
+    }
+
+    /// Reports a success for each node check that has no result yet.
+    fn assume_checks_pass(&mut self) {
+        let graph = self.alive.graph.clone();
+        for node in self.record.node_order.clone() {
+            let checks = graph.checks().values().flatten().map(|check| check.attribute.clone());
+            let new: BTreeSet<String> = checks.filter(|name| self.record.attribute(&node, name).is_none()).collect();
+            self.set_attributes(&node, new.into_iter().map(|name| (name, hearth_graph::NodeCheck::value(Ok(())))));
+        }
     }
 
     fn broadcast_configuration(&mut self) {

@@ -21,12 +21,15 @@ pub struct Source {
     /// The node checks of each group.
     #[serde(default, skip_serializing_if = "NodeChecks::is_empty")]
     pub checks: NodeChecks,
+    /// The time of `auto_failback on TIME`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failback_delay: Option<core::time::Duration>,
 }
 
 impl Source {
     /// Returns true if the cluster state's groups say everything.
     pub fn is_empty(&self) -> bool {
-        self.text.is_empty() && self.checks.is_empty()
+        self.text.is_empty() && self.checks.is_empty() && self.failback_delay.is_none()
     }
 }
 
@@ -38,7 +41,8 @@ impl AgreedGraph {
     /// Compiles a source. Definitions that cannot be read are left out.
     pub fn compile(source: Source) -> AgreedGraph {
         let rules = Rules::new(hearth_placement::read(&source.text).0, source.digest);
-        let graph = Graph::compile(rules.model()).with_checks(source.checks.clone());
+        let graph =
+            Graph::compile(rules.model()).with_checks(source.checks.clone()).with_failback_delay(source.failback_delay);
         AgreedGraph(Arc::new((source, rules, graph)))
     }
 

@@ -25,7 +25,7 @@ use hearth_types::{NodeName, ResourceSpec, plain_name};
 use serde::{Deserialize, Serialize};
 
 pub use agreed::{AgreedGraph, Source};
-pub use checks::{NodeCheck, NodeChecks};
+pub use checks::{FAILBACK_ATTRIBUTE, NodeCheck, NodeChecks};
 pub use operations::{Operation, Operations};
 
 /// A resource in one role. Promotion is the start of the promoted vertex, and demotion is its stop.
@@ -160,6 +160,8 @@ struct Compiled {
     nodes_in_maintenance: BTreeSet<NodeName>,
     #[serde(default)]
     checks: NodeChecks,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    failback_delay: Option<core::time::Duration>,
 }
 
 /// The resource graph. Clones share it.
@@ -206,7 +208,7 @@ impl Graph {
             resources,
             in_maintenance: model.properties.maintenance == Some(true),
             nodes_in_maintenance: nodes.map(|node| NodeName::new(&node.name.text)).collect(),
-            checks: NodeChecks::new(),
+            ..Compiled::default()
         };
         for (vertex, action, edge) in orders::compile(model) {
             compiled.insert(&vertex, action, edge);
@@ -214,7 +216,7 @@ impl Graph {
         Graph(Arc::new(compiled))
     }
 
-    /// Returns true if the graph has no effect on anything.
+    /// Returns true if resources.crm contributes nothing to the graph.
     pub fn is_empty(&self) -> bool {
         self.0.resources.is_empty() && !self.0.in_maintenance && self.0.nodes_in_maintenance.is_empty()
     }

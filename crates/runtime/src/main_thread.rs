@@ -6,10 +6,12 @@ use crate::deploy::{Deploy, config_files};
 use crate::fences;
 use crate::files::System;
 use crate::history::History;
+use crate::hooks::Hooks;
 use crate::later::{self, Answers};
 use crate::log::{EventLog, Log};
 use crate::messages::{News, Post, ToMain};
 use crate::network::Network;
+use crate::node_checks::NodeChecks;
 use crate::ops::Ops;
 use crate::orders::Orders;
 use crate::pings;
@@ -37,6 +39,8 @@ const CLOCK_STEP_MS: u64 = 500;
 /// The main thread's share.
 pub(crate) struct Main {
     alerts: Alerts,
+    hooks: Hooks,
+    checks: NodeChecks,
     config: Config,
     log: Log,
     agent: Arc<AddressAgent>,
@@ -96,6 +100,8 @@ impl Main {
         let fence_timeouts = read_fence_timeouts(&config, &post);
         Ok(Main {
             alerts,
+            hooks: Hooks::start(&folders.run, post.clone()),
+            checks: NodeChecks::new(scripts(&config, &folders), post.clone()),
             config,
             log,
             agent,
@@ -160,6 +166,8 @@ impl Main {
                         // The core loop is gone, and everything that it ordered is done.
                         let ended = (&mut finished).await.map_err(|_| io::Error::other("it panicked"))?;
                         self.pings.abort();
+                        self.checks.run(Default::default());
+                        self.hooks.finish().await;
                         self.askers.finish().await;
                         self.alerts.finish(LAST_WORDS).await;
                         self.agent.pass_on_the_last().await;
@@ -213,6 +221,8 @@ impl Main {
             Output::ChangeList { id, change, commit } => self.edits.push_back((id, Edit::List(change), commit)),
             Output::WriteResources { id, text } => self.edits.push_back((id, Edit::Resources(text), true)),
             Output::InstallVersion { version, base } => self.deploy.install(version, base),
+            Output::RunChecks { checks } => self.checks.run(checks),
+            Output::Notify(change) => self.hooks.notify(*change, &scripts(&self.config, &self.folders)),
             Output::FromPeer { node, payload } => self.deploy.receive(node, &payload),
             Output::AdoptAddresses { resources } => self.network.adopt(&resources, &self.config.cluster.media),
             Output::Guard { resources } => self.network.guard(&resources),
@@ -338,6 +348,7 @@ impl Main {
         self.log.switch(std::mem::take(&mut fresh.log));
         self.ops.use_agents(agents(&fresh.config, &self.folders, &self.agent, &self.post));
         self.alerts.reconfigure(&fresh.config.cluster.alerts, &scripts(&fresh.config, &self.folders));
+        self.checks.reconfigure(scripts(&fresh.config, &self.folders));
         self.manuals.retain(&fresh.config.cluster.fencing.devices);
         self.ops.joining().retain(&fresh.config.cluster.fencing.devices);
         self.pings.abort();

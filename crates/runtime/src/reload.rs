@@ -16,13 +16,13 @@ use crate::setup::{DaemonError, Folders, evaluated, parsed, ring, sources};
 use crate::signers::keys_gone;
 use crate::sys;
 use crate::sys::STACK;
-use hearth_config::{ClusterConfig, Config, ListChange, Sources, reload_refusals, with_devices_of};
+use hearth_config::{ClusterConfig, Config, Graph, ListChange, Sources, reload_refusals, with_devices_of};
 use hearth_control::{FileCheck, Reply};
 use hearth_controller::{Precedence, Review};
 use hearth_net::Gate;
 use hearth_types::ResourceId;
 use hearth_wire::KeyRing;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -117,7 +117,8 @@ impl Fresh {
     pub(crate) async fn read(running: Running, post: Post, job: Job) -> Files {
         let failed =
             |error: &dyn std::fmt::Display| DaemonError::Configuration(format!("reading them failed: {error}"));
-        let keys = running.config.keys.clone();
+        let (keys, folders, graph) =
+            (running.config.keys.clone(), running.folders.clone(), running.config.graph.clone());
         let (done, opened) = tokio::sync::oneshot::channel();
         // A thread of its own: one that hangs on a dead disk for good keeps nobody else waiting.
         let read = move || {
@@ -136,6 +137,9 @@ impl Fresh {
         })?;
         let (fresh, job) = opened.map_err(|error| failed(&error))?;
         let mut fresh = fresh?;
+        if matches!(job.edit, Some(Edit::Check(_))) {
+            fresh.check.failing_checks = try_new_checks(&graph, &fresh.config, &folders).await;
+        }
         let (answer, answered) = tokio::sync::oneshot::channel();
         let (keys_gone, lacking) = (keys_gone(&keys, &fresh.config.keys), std::mem::take(&mut fresh.lacking));
         post.send(News::MayReload(Box::new(MayReload { config: fresh.config.clone(), keys_gone, lacking, answer })));
@@ -161,6 +165,21 @@ impl Fresh {
         let Fresh { config, precedence, ring, ports, gate, trigger, .. } = self;
         Reloaded { config, precedence, ring, ports, gate, trigger }
     }
+}
+
+/// Runs each required check that a group does not have in `old` once. Returns those that fail, with the reason.
+async fn try_new_checks(old: &Graph, new: &Config, folders: &Folders) -> BTreeMap<String, String> {
+    let is_new =
+        |group, name: &str| old.checks().get(group).is_none_or(|all| all.iter().all(|it| it.attribute != name));
+    let checks = new.graph.checks().iter().flat_map(|(group, all)| all.iter().map(move |check| (group, check)));
+    let checks = checks.filter(|(group, check)| check.is_required && is_new(*group, &check.attribute));
+    let checks: BTreeMap<&str, Duration> = checks.map(|(_, it)| (it.attribute.as_str(), it.schedule.timeout)).collect();
+    let scripts = &crate::setup::scripts(new, folders);
+    let runs = checks.into_iter().map(|(name, timeout)| async move {
+        let reason = hearth_agents::node_check::run_once(scripts, name, timeout.min(READ_WITHIN)).await.err()?;
+        Some((name.to_owned(), reason))
+    });
+    futures_util::future::join_all(runs.collect::<Vec<_>>()).await.into_iter().flatten().collect()
 }
 
 /// Changes the texts that were `read` from disk, and returns what would write that change.
@@ -317,6 +336,9 @@ pub(crate) fn changes(old: &Config, new: &Config, review: &Review) -> Vec<String
     changed.extend(new_media.map(|medium| format!("ha.cf: {medium} is new")));
     let gone = a.media.iter().filter(|medium| !b.media.contains(medium));
     changed.extend(gone.map(|medium| format!("ha.cf: {medium} is gone")));
+    if old.hooks != new.hooks {
+        changed.push("haresources: notify::".to_owned());
+    }
     if old.keys != new.keys {
         changed.push("authkeys".to_owned());
     }

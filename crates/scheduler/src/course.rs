@@ -9,6 +9,7 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use hearth_cib::Record;
+use hearth_graph::FAILBACK_ATTRIBUTE;
 use hearth_types::{GroupId, OnFail};
 
 /// Follows the record from plan to plan. All that it keeps follows from the record and from who is there: a new one decides
@@ -65,7 +66,9 @@ impl Course {
         let confirms = record.nodes.values().any(|node| node.unclean.is_some() && node.probed);
         let (by, _) = self.by.as_ref().filter(|(_, there)| there == view && !confirms)?;
         let has_switched = |node| is_in_maintenance(record, view, node) != is_in_maintenance(by, view, node);
-        if record.attributes != by.attributes && record.node_order.iter().any(has_switched) {
+        let has_readied = |node| record.attribute(node, FAILBACK_ATTRIBUTE) != by.attribute(node, FAILBACK_ATTRIBUTE);
+        if record.attributes != by.attributes && record.node_order.iter().any(|it| has_switched(it) || has_readied(it))
+        {
             return None;
         }
         let mut groups = record.concerned_since(by)?;

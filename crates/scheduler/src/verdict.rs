@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use hearth_cib::{Failure, MemberState, Record};
 use hearth_graph::NodeCheck;
-use hearth_types::{FailureScope, GroupSpec, NodeName, OnFail, OpAction, ResourceSpec};
+use hearth_types::{FailureScope, GroupSpec, NodeName, OnFail, OpAction, ResourceKind, ResourceSpec};
 
 use crate::{Alive, Cause, foreign};
 
@@ -134,7 +134,10 @@ fn unmet_check(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName
     let results = check_results(record, view, (group, name), true);
     let find = |wanted: Option<bool>| results.clone().find(|(_, result)| *result == wanted).map(|(check, _)| check);
     match find(Some(false)) {
-        Some(check) => leave_at_once(Cause::Wished, &format!("fails the check {check}")),
+        Some(check) => {
+            let reason = record.attribute(name, check).and_then(NodeCheck::reason).unwrap_or_default();
+            leave_at_once(Cause::Wished, &format!("fails the check {check}{}", said(reason)))
+        }
         None => wait(format!("has no result of the check {} yet", find(None)?)),
     }
 }
@@ -221,20 +224,28 @@ fn of_group(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -
         return leave(Cause::MonitorFailed, text);
     }
     let is_worn = |(member, failure): &(&ResourceSpec, &Failure)| {
-        failures_allowed(view, member).is_some_and(|allowed| failure.count >= allowed)
+        failures_allowed(view, group, member).is_some_and(|allowed| failure.count >= allowed)
     };
     if let Some((member, failure)) = failed(OpAction::Monitor).find(is_worn) {
-        let text = format!("had {} fail {} times{}", member.id, failure.count, said(&failure.message));
+        let times = if failure.count == 1 { String::new() } else { format!(" {} times", failure.count) };
+        let text = format!("had {} fail{times}{}", member.id, said(&failure.message));
         return leave(Cause::MonitorFailed, text);
     }
     None
 }
 
 /// How many failures on a node make another one better; none: no number does.
-fn failures_allowed(view: &Alive, member: &ResourceSpec) -> Option<u32> {
+fn failures_allowed(view: &Alive, group: &GroupSpec, member: &ResourceSpec) -> Option<u32> {
     let written = view.failing.of(&member.id);
     let counts = written.on_fail != Some(OnFail::Ignore);
-    Some(written.threshold.unwrap_or(MONITOR_FAILURES)).filter(|allowed| counts && *allowed > 0)
+    let usual = if restarts_nothing(group, member) { 1 } else { MONITOR_FAILURES };
+    Some(written.threshold.unwrap_or(usual)).filter(|allowed| counts && *allowed > 0)
+}
+
+/// Returns true for a check without a service before it. A restart in place cannot repair its failure.
+fn restarts_nothing(group: &GroupSpec, member: &ResourceSpec) -> bool {
+    let before = group.resources.iter().rev().skip_while(|it| it.id != member.id).skip_while(|it| it.is_check());
+    member.is_check() && !before.take_while(|it| !it.is_check()).any(|it| it.kind == ResourceKind::Script)
 }
 
 /// Failures on a node after which people want to look first (`on_fail block`, `on_fail stop`): the group stays there.

@@ -12,7 +12,7 @@ fn cluster(is_required: bool) -> Story {
     let mut story = Story::default();
     ["nodes a b", "group a web", "reload", "join a b"].into_iter().for_each(|fact| story.tell(fact));
     story.record.wire_version = hearth_types::NEWEST_WIRE_VERSION;
-    let check = NodeCheck { attribute: "proxy".into(), is_required };
+    let check = NodeCheck { attribute: "proxy".into(), is_required, schedule: Default::default() };
     story.view.graph = Graph::default().with_checks([("web".into(), vec![check])].into());
     story
 }

@@ -112,9 +112,12 @@ impl World {
                 machine.lose_daemon();
                 self.close_watchdog(node);
             }
-            Output::AdoptAddresses { .. } | Output::Guard { .. } | Output::Announce { .. } => {}
-            // The simulator commits no versions: tests/cable covers them with real files.
-            Output::Persist { .. } | Output::InstallVersion { .. } | Output::FromPeer { .. } => {}
+            Output::AdoptAddresses { .. } | Output::Guard { .. } | Output::Announce { .. } | Output::Notify(_) => {}
+            // The simulator commits no versions and runs no checks: tests/cable covers them with real programs.
+            Output::Persist { .. }
+            | Output::InstallVersion { .. }
+            | Output::FromPeer { .. }
+            | Output::RunChecks { .. } => {}
         }
     }
 

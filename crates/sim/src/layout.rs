@@ -320,6 +320,7 @@ impl Layout {
             failing: self.failing.clone(),
             mounts: Default::default(),
             names: Default::default(),
+            hooks: Default::default(),
             keys: Keys { signing: 1, keys: BTreeMap::new() },
         };
         let Some(file) = self.crm.get(variant) else { return config };

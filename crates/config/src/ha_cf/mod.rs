@@ -16,7 +16,7 @@ use crate::lex::{Word, lines, place, uncommented, words};
 use crate::name::{core, no_name, no_sign};
 use crate::report::{Report, error, note, warning};
 use crate::secret::head;
-use crate::{Alerts, ClusterConfig, Environment, Fencing, Logging, Permits, Sources, Timing, quotes};
+use crate::{Alerts, ClusterConfig, Environment, Fencing, Logging, Permits, Sources, Timing, quotes, tuning};
 pub(crate) use alert::RECEIVERS_MAX;
 use alloc::borrow::ToOwned;
 use alloc::collections::BTreeMap;
@@ -37,6 +37,9 @@ pub(crate) struct File {
     pub(crate) cluster: ClusterConfig,
     pub(crate) defaults: Defaults,
     pub(crate) auto_failback: AutoFailback,
+    /// The time of `auto_failback on TIME`.
+    pub(crate) failback_delay: Option<Duration>,
+    pub(crate) tunings: Vec<tuning::Tuning>,
     pub(crate) unchecked: Vec<(String, bool, Range<usize>)>,
     /// The resources that `stateless` names, each with its location.
     pub(crate) stateless: Vec<(String, Range<usize>)>,
@@ -139,7 +142,9 @@ pub(crate) fn parse(sources: &Sources, environment: &dyn Environment, report: &m
                 seen.remove(name.text);
             }
         }
-        let is_repeated = REPEATED.contains(&name.text) || failing::names_one(name.text, &split[1..]);
+        let is_repeated = REPEATED.contains(&name.text)
+            || failing::names_one(name.text, &split[1..])
+            || tuning::is_tuning(name.text, &split[1..]);
         if let Some(first) = seen.get(name.text).filter(|_| !is_repeated) {
             if !reader.report.counts("duplicate-directive") {
                 let (line, _) = place(text, first.start);
@@ -210,6 +215,8 @@ fn blank(local: NodeName) -> File {
         cluster,
         defaults,
         auto_failback: AutoFailback::Off,
+        failback_delay: None,
+        tunings: Vec::new(),
         unchecked: Vec::new(),
         stateless: Vec::new(),
         failing: Vec::new(),
@@ -350,6 +357,8 @@ impl Reader<'_> {
         }
         match name.text {
             "node" | "witness" => self.nodes(name, list),
+            _ if tuning::is_tuning(name.text, rest) => self.file.tunings.extend(tuning::read(name, rest, self.report)),
+            "auto_failback" if rest.len() > 1 => self.failback_delay(value, &rest[1..]),
             "on_fail" | "migration_threshold" => self.file.failing.extend(failing::line(name, rest, self.report)),
             "failure_timeout" if failing::names_one(name.text, rest) => {
                 self.file.failing.extend(failing::line(name, rest, self.report));

@@ -68,6 +68,8 @@ pub(super) const DIRECTIVES: &[&str] = &[
     "env",
     "normalpoll",
     "monitor",
+    "rise",
+    "fall",
     "gate",
     "tiebreaker",
     "unfenced_takeover",
@@ -114,7 +116,6 @@ pub(super) const REPEATED: &[&str] = &[
 pub(super) const SINGLE: &[&str] = &[
     "udpport",
     "baud",
-    "auto_failback",
     "gate",
     "unfenced_takeover",
     "wait_for_all",

@@ -201,6 +201,21 @@ impl Reader<'_> {
         }
     }
 
+    /// `auto_failback on TIME`.
+    pub(super) fn failback_delay(&mut self, value: &Word<'_>, time: &[Word<'_>]) {
+        let text = time.iter().map(|word| word.text).collect::<Vec<_>>().join(" ");
+        let Some((delay, _)) = span::parse(&text).filter(|_| boolean(value.text) == Some(true)) else {
+            let wrong = error(
+                "extra-word",
+                whole(time, value),
+                "only `auto_failback on` takes a second value, which is a time",
+            );
+            return self.report.push(wrong.help("write: auto_failback on 30s"));
+        };
+        (self.file.auto_failback, self.file.failback_delay) =
+            (AutoFailback::On, Some(delay).filter(|it| !it.is_zero()));
+    }
+
     pub(super) fn time(&mut self, name: &Word<'_>, rest: &[Word<'_>]) {
         let is_off = boolean(rest[0].text) == Some(false) && rest[0].text != "0";
         if is_off && name.text == "monitor" {

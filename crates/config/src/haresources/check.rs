@@ -5,8 +5,7 @@ use crate::lex::Word;
 use crate::report::error;
 use alloc::collections::BTreeSet;
 use alloc::format;
-use alloc::string::{String, ToString};
-use alloc::vec::Vec;
+use alloc::string::ToString;
 use core::time::Duration;
 use hearth_types::resource::check::{CHECK, Check};
 use hearth_types::{AgentClass, OnStopFail, ResourceKind, ResourceSpec};
@@ -21,7 +20,7 @@ impl Reader<'_> {
     }
 
     pub(super) fn check(&mut self, word: &Word<'_>) -> Option<ResourceSpec> {
-        let args: Vec<String> = word.text.split_once("::").map(|(_, rest)| Check::split(rest)).unwrap_or_default();
+        let args = Check::arguments(word.text);
         if let Err((why, way)) = Check::of(&args) {
             let wrong = error("bad-check", word.span.clone(), format!("`{}`: {why}", word.text));
             self.report.push(wrong.help(way));

@@ -296,6 +296,7 @@ fn config(local: usize, count: usize) -> Config {
         failing: Default::default(),
         mounts: Default::default(),
         names: Default::default(),
+        hooks: Default::default(),
         keys: Keys { signing: 1, keys: BTreeMap::new() },
     }
 }

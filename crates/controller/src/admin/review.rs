@@ -69,7 +69,7 @@ pub(crate) fn review(cluster: &Cluster, config: &Config, lacking: &BTreeSet<Reso
     }
     let mut differences = differences(&record.model, &config.resources);
     if differences.is_empty() {
-        differences.push("constraints, options or the order of the groups change".to_owned());
+        differences.push("constraints, checks, options or the order of the groups change".to_owned());
     }
     Review {
         differences,

@@ -12,7 +12,7 @@ use crate::effects::alert_queue::{Alerts, Kept, Told, Trial};
 use crate::effects::{Effects, refused};
 use crate::{Output, Severity};
 use hearth_control::Reply;
-use hearth_types::{AlertId, NodeName, Timestamp};
+use hearth_types::{AlertId, NodeName, OpAction, Timestamp};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -33,6 +33,24 @@ fn alert(cluster: &Cluster, now: Timestamp, what: AlertKind, node: &NodeName, te
         left_out: 0,
         again: false,
     }
+}
+
+/// Alerts about a node check or a hook that has failed on this node, as about a resource of that name.
+pub(crate) fn alert_program(
+    fx: &mut Effects,
+    cluster: &Cluster,
+    now: Timestamp,
+    (name, action): (&str, OpAction),
+    text: &str,
+) {
+    let what = AlertKind::Failed { resource: name.into(), action, code: None, monitor: None };
+    alert_alone(&mut fx.alerts, cluster, now, what, cluster.local(), format!("{}: {text}", cluster.local()));
+}
+
+/// Logs a failed call of a hook, and alerts about it.
+pub(crate) fn report_hook_failure(fx: &mut Effects, cluster: &Cluster, now: Timestamp, program: &str, text: String) {
+    alert_program(fx, cluster, now, (program, OpAction::Notify), &text);
+    fx.events.record_cause(now, Severity::Error, "hook-failed", program, text);
 }
 
 /// Something that only this node knows, or that nobody decides.

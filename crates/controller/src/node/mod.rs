@@ -12,7 +12,7 @@ use crate::admin::shutdown::shutdown_deadline;
 use crate::admin::versions::{Installer, report_failure};
 use crate::agreement::Agreement;
 use crate::agreement::message::PeerMessage;
-use crate::alerts::{send_alerts, take_alert};
+use crate::alerts::{alert_program, report_hook_failure, send_alerts, take_alert};
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::Effects;
@@ -25,7 +25,7 @@ use crate::requests::Requests;
 use crate::resources::Resources;
 use crate::{Input, Output, TimerKind};
 use hearth_executor::ExecutorInput;
-use hearth_types::Timestamp;
+use hearth_types::{OpAction, Timestamp};
 use hearth_wire::Message;
 use serde::{Deserialize, Serialize};
 
@@ -228,6 +228,14 @@ impl Node {
             Input::ToPeer { node, payload } => {
                 self.agreement.send_to(&self.cluster, &node, &PeerMessage::Encrypted(payload));
             }
+            Input::CheckResult { name, result } => {
+                if let Some(text) = self.resources.on_check_result(&mut self.fx, now, &name, result) {
+                    alert_program(&mut self.fx, &self.cluster, now, (&name, OpAction::Monitor), &text);
+                }
+            }
+            Input::HookFailed { program, text } => {
+                report_hook_failure(&mut self.fx, &self.cluster, now, &program, text)
+            }
             Input::ListChanged { id, result } => {
                 self.rewriting.take_file_written(&self.cluster, &mut self.fx, now, id, &result);
                 self.node_changes.take_list_changed(&self.cluster, &mut self.agreement, id, result);
@@ -353,6 +361,7 @@ impl Node {
             }
             self.run_executor(now);
             self.lease.report(&mut self.cluster, &mut self.agreement, &mut self.resources, now);
+            self.resources.follow_node_checks(&self.cluster, &mut self.fx, now);
             self.resources.attributes_mut().tell_attributes(&mut self.cluster, &mut self.agreement, now);
             self.update_record(now);
             self.answer_orders(now);
@@ -364,6 +373,7 @@ impl Node {
         self.node_changes.go_on_with_list(&self.cluster, &mut self.agreement, &mut self.fx, now);
         self.rewriting.go_on_with_file(&mut self.cluster, &mut self.agreement, &mut self.fx, now);
         self.installer.follow(&self.cluster, &self.lease, &mut self.fx);
+        self.resources.follow_hooks(&self.cluster, &mut self.fx, now);
         self.go_on_with_shutdown(now);
     }
 
@@ -436,6 +446,7 @@ impl Node {
         soonest.judges(self.cluster.disk_deadline(), TimerKind::Ledger);
         soonest.judges(self.dc.failure_deadline(&self.cluster), TimerKind::Operation);
         soonest.judges(self.resources.attributes().attributes_due(&self.cluster), TimerKind::Ledger);
+        soonest.judges(self.resources.failback_deadline(&self.cluster), TimerKind::Operation);
         soonest.judges(self.cluster.wire_due(), TimerKind::Ledger);
         // While nothing is under way the ledger's clock runs along with the heartbeats.
         let without_dc = !self.cluster.ledger().has_dc() && !self.cluster.ledger().is_learner();

@@ -3,8 +3,10 @@
 mod addresses;
 pub(crate) mod adoption;
 pub(crate) mod copies;
+pub(crate) mod hooks;
 mod merged;
 pub(crate) mod node_attributes;
+mod node_checks;
 mod progress;
 
 use crate::Severity;
@@ -58,6 +60,11 @@ pub(crate) struct Resources {
     /// When it last had none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     without_quorum_at: Option<Timestamp>,
+    #[serde(default, skip_serializing_if = "node_checks::NodeChecks::is_empty")]
+    node_checks: node_checks::NodeChecks,
+    /// The state that the hooks of each group were last told.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    hook_states: BTreeMap<hearth_types::GroupId, hooks::HookState>,
 }
 
 /// Read access for the other parts.
@@ -152,6 +159,8 @@ impl Resources {
             notices: Notices::default(),
             without_quorum_since: None,
             without_quorum_at: None,
+            node_checks: Default::default(),
+            hook_states: BTreeMap::new(),
         }
     }
 }

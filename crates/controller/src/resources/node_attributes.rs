@@ -208,6 +208,15 @@ impl Told {
         Ok(())
     }
 
+    /// Sets or removes an attribute of this node that lasts until it leaves.
+    pub(super) fn set_local(&mut self, cluster: &Cluster, now: Timestamp, name: &str, value: Option<String>) {
+        let of = Holder::Run(cluster.local().clone());
+        let waits = self.waiting.iter().any(|it| it.change.of == of && it.change.name == name);
+        if waits || cluster.record().is_some_and(|record| record.attributes.get(&of, name) != value.as_deref()) {
+            self.put(AttributeChange { of, name: name.to_owned(), value }, now);
+        }
+    }
+
     /// Tells another node what the agents of this one keep in memory alone.
     pub(crate) fn share_private(&self, cluster: &Cluster, agreement: &mut Agreement, peer: &NodeName) {
         let is_read = cluster.ledger().record().is_some_and(|record| record.wire_version >= ATTRIBUTES_FROM);

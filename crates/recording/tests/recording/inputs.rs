@@ -59,6 +59,8 @@ fn place(input: &Input) -> usize {
         Input::Installed { .. } => 40,
         Input::NotInstalled { .. } => 41,
         Input::ToPeer { .. } => 42,
+        Input::CheckResult { .. } => 43,
+        Input::HookFailed { .. } => 44,
     }
 }
 
@@ -179,13 +181,15 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
     ]
 }
 
-/// The inputs of `hearth apply`, which follow those of [`kinds`].
-fn apply_kinds(reason: String, number: u64, payload: Vec<u8>) -> [Input; 3] {
+/// The inputs of `hearth apply`, checks and hooks, which follow those of [`kinds`].
+fn apply_kinds(reason: String, number: u64, payload: Vec<u8>) -> [Input; 5] {
     let config = hearth_config::Config { keys: Default::default(), ..crate::pair::config("a", "200ms") };
     [
         Input::Installed { config: Box::new(config), precedence: hearth_controller::Precedence::Over(number) },
-        Input::NotInstalled { number, reason },
+        Input::NotInstalled { number, reason: reason.clone() },
         Input::ToPeer { node: "b".into(), payload },
+        Input::CheckResult { name: "needs::x".into(), result: Err(reason.clone()) },
+        Input::HookFailed { program: "/x".into(), text: reason },
     ]
 }
 

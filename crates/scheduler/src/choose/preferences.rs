@@ -10,6 +10,7 @@ use crate::wanted::{Target, permitted_members};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use hearth_graph::{FAILBACK_ATTRIBUTE, NodeCheck};
 use hearth_placement::{Rank, Score};
 use hearth_types::{AutoFailback, GroupSpec, NodeName};
 
@@ -76,11 +77,21 @@ impl Planner<'_> {
         }
         let most = eligible.iter().map(|it| self.passed_checks(group, &it.node)).max();
         eligible.retain(|it| Some(self.passed_checks(group, &it.node)) == most);
+        let owner = self.record.assignments.get(&group.id).map(|assignment| &assignment.node);
+        if eligible.iter().any(|it| Some(&it.node) == owner) {
+            eligible.retain(|it| Some(&it.node) == owner || !self.is_failback_delayed(&it.node));
+        }
         eligible
     }
 
+    /// Returns true if a node has not yet been ready for the time of `auto_failback on TIME`.
+    pub(super) fn is_failback_delayed(&self, node: &NodeName) -> bool {
+        self.view.graph.failback_delay().is_some()
+            && NodeCheck::result(self.record.attribute(node, FAILBACK_ATTRIBUTE)) != Some(true)
+    }
+
     /// Returns the number of preferred checks that pass on a node. On the current owner, an unknown result counts as passed.
-    fn passed_checks(&self, group: &GroupSpec, node: &NodeName) -> usize {
+    pub(super) fn passed_checks(&self, group: &GroupSpec, node: &NodeName) -> usize {
         let is_owner = || self.record.assignments.get(&group.id).is_some_and(|it| it.node == *node);
         let results = check_results(&self.record, self.view, (group, node), false);
         results.filter(|(_, result)| result.unwrap_or_else(is_owner)).count()

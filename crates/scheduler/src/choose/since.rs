@@ -48,12 +48,13 @@ const RULES: &str = "resources.crm";
 const REACHES: &str = "reaches ";
 
 /// How the words of a claim begin, and what they become once it is over.
-const PAST: [(&str, &str); 7] = [
+const PAST: [(&str, &str); 8] = [
     ("is ", "was "),
     ("has ", "had "),
     ("sends ", "sent "),
     ("cannot ", "could not "),
     ("lacks ", "lacked "),
+    ("fails ", "failed "),
     (REACHES, "reached "),
     ("gives ", "gave "),
 ];

@@ -69,7 +69,14 @@ impl Planner<'_> {
         if let Some(placement) = self.record.placements.get(&group.id) {
             return format!("could run it; {} wins", placement.by);
         }
+        let owner = self.record.assignments.get(&group.id).map(|assignment| &assignment.node);
+        if owner.is_some_and(|owner| self.passed_checks(group, &candidate.node) < self.passed_checks(group, owner)) {
+            return "could run it, but passes fewer of its checks".into();
+        }
         match is_assigned {
+            true if candidate.rank < rank && self.is_failback_delayed(&candidate.node) => {
+                "could run it and is preferred; the delay of auto_failback has not passed yet".into()
+            }
             true if candidate.rank < rank => "could run it and is preferred; auto_failback is off".into(),
             true => "could run it; is not preferred".into(),
             false => "could run it".into(),

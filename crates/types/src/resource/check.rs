@@ -5,6 +5,8 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::fmt;
+use core::time::Duration;
+use serde::{Deserialize, Serialize};
 
 /// The word by which haresources begins one. In the record it is a script of that name, so that a daemon which knows no checks
 /// takes it for one that its machine lacks.
@@ -26,6 +28,10 @@ pub enum Check<'a> {
         /// What must stand in its answer.
         text: Option<&'a str>,
     },
+    /// A process with this name is running.
+    Process(&'a str),
+    /// This interface has a link.
+    Carrier(&'a str),
     /// A program ends with 0.
     Command {
         /// Its name, or its full path.
@@ -33,6 +39,32 @@ pub enum Check<'a> {
         /// Its arguments.
         args: &'a [String],
     },
+}
+
+/// How often a check runs on every node, and how many results in a row change its state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Schedule {
+    /// The time between the starts of two runs.
+    pub interval: Duration,
+    /// A run that takes longer has failed.
+    pub timeout: Duration,
+    /// The number of successes after which a failed check passes again.
+    pub rise: u32,
+    /// The number of failures after which the check has failed.
+    pub fall: u32,
+}
+
+impl Default for Schedule {
+    fn default() -> Schedule {
+        Schedule { interval: Duration::from_secs(1), timeout: Duration::from_secs(1), rise: 2, fall: 2 }
+    }
+}
+
+impl Schedule {
+    /// Returns true if nothing differs from the default.
+    pub fn is_default(&self) -> bool {
+        *self == Schedule::default()
+    }
 }
 
 /// Where somebody listens.
@@ -52,6 +84,11 @@ impl ResourceSpec {
 }
 
 impl<'a> Check<'a> {
+    /// Returns the arguments of a whole word such as `needs::pgrep::haproxy`.
+    pub fn arguments(word: &str) -> Vec<String> {
+        word.split_once("::").map(|(_, rest)| Check::split(rest)).unwrap_or_default()
+    }
+
     /// What stands behind `check::`, between two `::` each. Those in an IPv6 address are part of it.
     pub fn split(text: &str) -> Vec<String> {
         let mut parts: Vec<String> = Vec::new();
@@ -79,6 +116,15 @@ impl<'a> Check<'a> {
         };
         if args.iter().any(|arg| arg.contains(char::is_control)) {
             return Err(("it has letters that cannot be seen".to_string(), forms()));
+        }
+        if let Some((kind @ ("process" | "carrier"), name)) = first.split_once(':')
+            && name.parse::<u16>().is_err()
+        {
+            return match name.is_empty() || !rest.is_empty() {
+                true => Err((format!("`{kind}:` takes one name"), "write process:haproxy or carrier:eth2".to_string())),
+                false if kind == "process" => Ok(Check::Process(name)),
+                false => Ok(Check::Carrier(name)),
+            };
         }
         if let Some((scheme @ ("http" | "https"), url)) = first.split_once("://") {
             let tls = scheme == "https";
@@ -167,6 +213,9 @@ mod tests {
             read("pg_isready::-h::10.0.0.50"),
             Ok("Command { program: \"pg_isready\", args: [\"-h\", \"10.0.0.50\"] }".into())
         );
+        assert_eq!(read("process:haproxy"), Ok("Process(\"haproxy\")".into()));
+        assert_eq!(read("carrier:eth2"), Ok("Carrier(\"eth2\")".into()));
+        assert_eq!(read("process:80"), Ok(format!("Connect({})", server("process", 80))));
         assert_eq!(read("/srv/bin/ask"), Ok("Command { program: \"/srv/bin/ask\", args: [] }".into()));
     }
 

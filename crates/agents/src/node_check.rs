@@ -1,0 +1,139 @@
+//! Runs a check of `needs::` or `prefers::` again and again, and reports when its state changes.
+
+use crate::check::ask;
+use crate::script::Scripts;
+use hearth_types::resource::check::{Check, Schedule};
+use nix::net::if_::InterfaceFlags;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::MissedTickBehavior;
+
+/// The kernel keeps this many bytes of a process name.
+const COMM_MAX: usize = 15;
+
+/// Counts results in a row.
+struct Hysteresis {
+    schedule: Schedule,
+    /// `None` until the first success, or until `fall` failures.
+    passes: Option<bool>,
+    /// The latest result, and how often it has occurred in a row.
+    streak: (bool, u32),
+}
+
+impl Hysteresis {
+    /// Records a result. Returns true if it changes the state. A result that `is_certain` needs no repetition.
+    fn record(&mut self, passes: bool, is_certain: bool) -> bool {
+        self.streak = (passes, if self.streak.0 == passes { self.streak.1.saturating_add(1) } else { 1 });
+        let needed = match (passes, self.passes) {
+            (true, None) => 1,
+            (true, Some(_)) => self.schedule.rise,
+            (false, _) => self.schedule.fall,
+        };
+        (is_certain || self.streak.1 >= needed) && self.passes.replace(passes) != Some(passes)
+    }
+}
+
+/// Runs the check of a word such as `needs::process:haproxy` once.
+///
+/// # Errors
+/// The reason for the failure.
+pub async fn run_once(scripts: &Scripts, word: &str, timeout: Duration) -> Result<(), String> {
+    let args = Check::arguments(word);
+    ask(scripts, &Check::of(&args).map_err(|(why, _)| why)?, timeout).await
+}
+
+/// Runs a check until the future is dropped, and calls `report` with its first state and with each change.
+pub async fn watch(
+    scripts: watch::Receiver<Arc<Scripts>>,
+    word: &str,
+    schedule: Schedule,
+    report: impl Fn(Result<(), String>),
+) {
+    let args = Check::arguments(word);
+    let process =
+        Check::of(&args).ok().and_then(|check| if let Check::Process(name) = check { Some(name) } else { None });
+    let mut state = Hysteresis { schedule, passes: None, streak: (true, 0) };
+    let mut ticks = tokio::time::interval(schedule.interval);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        let current = scripts.borrow().clone();
+        let result = run_once(&current, word, schedule.timeout).await;
+        if state.record(result.is_ok(), false) {
+            report(result);
+        }
+        if let Some(name) = process.filter(|_| state.passes == Some(true))
+            && let Some(reason) = last_exit(name).await
+            && state.record(false, true)
+        {
+            report(Err(reason));
+            ticks.reset();
+        }
+    }
+}
+
+/// Waits until no process has that name, and returns the reason. Returns `None` if the kernel cannot watch a process.
+async fn last_exit(name: &str) -> Option<String> {
+    loop {
+        let pid = match find_process(name) {
+            Ok(pid) => pid,
+            Err(reason) => return Some(reason),
+        };
+        match crate::sys::process(pid) {
+            Ok(exit) => drop(exit.readable().await.ok()?),
+            Err(error) if error.raw_os_error() == Some(libc::ESRCH) => {}
+            Err(_) => return None,
+        }
+    }
+}
+
+/// Returns the id of a live process with that name.
+pub(crate) fn find_process(name: &str) -> Result<libc::pid_t, String> {
+    let wanted = &name.as_bytes()[..name.len().min(COMM_MAX)];
+    let is_wanted = |pid: &libc::pid_t| {
+        // The file reads `PID (NAME) STATE ...`, and the name may contain parentheses.
+        let stat = std::fs::read(format!("/proc/{pid}/stat")).unwrap_or_default();
+        let name = stat.iter().position(|byte| *byte == b'(').zip(stat.iter().rposition(|byte| *byte == b')'));
+        name.is_some_and(|(open, close)| {
+            stat.get(open + 1..close) == Some(wanted) && !matches!(stat.get(close + 2), Some(b'Z' | b'X'))
+        })
+    };
+    let entries = std::fs::read_dir("/proc").map_err(|error| format!("/proc cannot be read: {error}"))?;
+    let mut pids = entries.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
+    pids.find(is_wanted).ok_or_else(|| format!("no process {name} is running"))
+}
+
+/// Succeeds if the interface is up and has a link.
+pub(crate) fn carrier(interface: &str) -> Result<(), String> {
+    let mut all = nix::ifaddrs::getifaddrs().map_err(|error| format!("the interfaces cannot be listed: {error}"))?;
+    let found =
+        all.find(|it| it.interface_name == interface).ok_or_else(|| format!("there is no interface {interface}"))?;
+    let has_link = found.flags.contains(InterfaceFlags::IFF_UP | InterfaceFlags::IFF_RUNNING);
+    if has_link { Ok(()) } else { Err(format!("no link on {interface}")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns a letter for each result: `P` or `F` where the state changes, else `.`.
+    fn changes(results: &str) -> String {
+        let schedule = Schedule { rise: 2, fall: 3, ..Schedule::default() };
+        let mut state = Hysteresis { schedule, passes: None, streak: (true, 0) };
+        let change = |result| match (state.record(result == '+', result == '!'), result) {
+            (false, _) => '.',
+            (true, '+') => 'P',
+            (true, _) => 'F',
+        };
+        results.chars().map(change).collect()
+    }
+
+    #[test]
+    fn only_results_in_a_row_change_the_state() {
+        assert_eq!(changes("+--+---+-++"), "P.....F...P");
+        assert_eq!(changes("--+"), "..P", "a restarted daemon evicts nothing for one failure");
+        assert_eq!(changes("----+"), "..F..");
+        assert_eq!(changes("+!-++"), "PF..P", "an exit counts at once");
+    }
+}

@@ -1,0 +1,123 @@
+//! `needs::`, `prefers::` and `notify::`: the words of a line that are not resources, and act on every node.
+
+use super::Reader;
+use crate::Hook;
+use crate::lex::Word;
+use crate::report::{error, warning};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use hearth_graph::{NodeCheck, NodeChecks};
+use hearth_types::resource::check::{CHECK, Check, Schedule};
+use hearth_types::{AgentClass, GroupId, OnStopFail, ResourceKind, ResourceSpec};
+
+const NEEDS: &str = "needs";
+const PREFERS: &str = "prefers";
+const NOTIFY: &str = "notify";
+/// The longest word of a check. It is the name of a node attribute.
+const WORD_MAX: usize = 512;
+/// The most different checks. Each has an attribute on every node, and the cluster state holds 4,096 of those.
+const CHECKS_MAX: usize = 40;
+
+/// The checks and hooks of all lines.
+#[derive(Default)]
+pub(crate) struct Observers {
+    pub(crate) checks: NodeChecks,
+    pub(crate) hooks: BTreeMap<GroupId, Vec<Hook>>,
+    names: BTreeSet<String>,
+}
+
+fn keyword<'a>(word: &Word<'a>) -> &'a str {
+    word.text.split_once("::").map_or("", |(keyword, _)| keyword)
+}
+
+impl Reader<'_> {
+    /// Returns true for one of these words. A site's own script with such a name is still a resource.
+    pub(super) fn is_observer(&self, word: &Word<'_>) -> bool {
+        [NEEDS, PREFERS, NOTIFY].contains(&keyword(word)) && self.environment.script(keyword(word)).is_none()
+    }
+
+    /// Returns the member of a group that has only hooks. It does nothing, and gives the group an owner.
+    pub(super) fn placeholder(&mut self, words: &[Word<'_>]) -> Option<ResourceSpec> {
+        let word = words.iter().find(|word| keyword(word) == NOTIFY)?;
+        Some(ResourceSpec {
+            id: self.unique(word.text),
+            class: AgentClass::Heartbeat,
+            agent: CHECK.to_string(),
+            args: ["true".to_string()].into(),
+            kind: ResourceKind::Script,
+            owns: BTreeSet::new(),
+            timeouts: self.defaults.timeouts,
+            monitor: None,
+            on_stop_fail: OnStopFail::Ignore,
+            wire_check: self.defaults.wire_check,
+        })
+    }
+
+    pub(super) fn add_observers(&mut self, group: &GroupId, words: &[Word<'_>]) {
+        for word in words {
+            self.warn_of_secret(word);
+            match keyword(word) {
+                NOTIFY => self.add_hook(group, word),
+                kind => self.add_node_check(group, word, kind == NEEDS),
+            }
+        }
+    }
+
+    fn add_hook(&mut self, group: &GroupId, word: &Word<'_>) {
+        let mut parts = word.text.split("::").skip(1).map(str::to_string);
+        let Some(program) = parts.next().filter(|program| program.starts_with('/')) else {
+            let wrong = error("bad-notify", word.span.clone(), "`notify::` needs the full path of a program");
+            return self.report.push(wrong.help("write: notify::/etc/ha.d/on-change"));
+        };
+        self.warn_of_missing_program(word, &program);
+        let hook = Hook { program, args: parts.collect(), timeout: self.defaults.timeouts.start };
+        self.observers.hooks.entry(group.clone()).or_default().push(hook);
+    }
+
+    fn add_node_check(&mut self, group: &GroupId, word: &Word<'_>, is_required: bool) {
+        let (args, span) = (Check::arguments(word.text), word.span.clone());
+        let is_repeated =
+            self.observers.checks.get(group).is_some_and(|all| all.iter().any(|it| it.attribute == word.text));
+        self.observers.names.insert(word.text.to_string());
+        let wrong = match Check::of(&args) {
+            Err((why, help)) => {
+                let help = help.replace("check::", &format!("{}::", keyword(word)));
+                error("bad-check", span, format!("`{}`: {why}", word.text)).help(help)
+            }
+            Ok(_) if word.text.len() > WORD_MAX => {
+                error("bad-check", span, format!("this check is longer than {WORD_MAX} bytes"))
+                    .help("put the command into a script")
+            }
+            Ok(_) if is_repeated => error("bad-check", span, "this line has the same check twice").help("remove one"),
+            Ok(_) if self.observers.names.len() > CHECKS_MAX => {
+                if self.report.counts("too-many-checks") {
+                    return;
+                }
+                error(
+                    "too-many-checks",
+                    span,
+                    format!("there are more than {CHECKS_MAX} different needs:: and prefers::"),
+                )
+                .help("groups may share a check, or one script may test several things")
+            }
+            Ok(check) => {
+                if let Check::Command { program, .. } = check {
+                    self.warn_of_missing_program(word, program);
+                }
+                let check = NodeCheck { attribute: word.text.to_string(), is_required, schedule: Schedule::default() };
+                return self.observers.checks.entry(group.clone()).or_default().push(check);
+            }
+        };
+        self.report.push(wrong);
+    }
+
+    fn warn_of_missing_program(&mut self, word: &Word<'_>, program: &str) {
+        let is_checked = self.is_able && program.starts_with('/');
+        if let Some(why) = is_checked.then(|| self.environment.not_a_program(program)).flatten() {
+            let told = warning("no-program", word.span.clone(), format!("{program} cannot be run on this node: {why}"));
+            self.report.push(told.help("install it on every node, and make it executable"));
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! The lines of ha.cf that tune single resources and node checks: `monitor`, `timeout monitor`, `rise`, `fall` and `wire_check`.
+
+use crate::failing::is_called;
+use crate::lex::{Word, boolean, whole};
+use crate::report::{Report, error, warning};
+use crate::span;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::ops::Range;
+use core::time::Duration;
+use hearth_graph::NodeChecks;
+use hearth_types::GroupSpec;
+
+/// The largest `rise` and `fall`.
+const COUNT_MAX: u32 = 1000;
+/// The shortest interval. Each run may start a process.
+const INTERVAL_MIN: Duration = Duration::from_millis(50);
+
+/// One such line.
+pub(crate) struct Tuning {
+    setting: Setting,
+    /// The resource or check as written. `None` means all node checks.
+    subject: Option<String>,
+    span: Range<usize>,
+}
+
+#[derive(Clone, Copy)]
+enum Setting {
+    /// `None` is `off`.
+    Interval(Option<Duration>),
+    Timeout(Duration),
+    Rise(u32),
+    Fall(u32),
+}
+
+fn joined(words: &[Word<'_>]) -> String {
+    words.iter().map(|word| word.text).collect::<Vec<_>>().join(" ")
+}
+
+/// Returns true if a line is one of these. Without a name, `monitor` and `timeout monitor` set the default of all resources.
+pub(crate) fn is_tuning(directive: &str, values: &[Word<'_>]) -> bool {
+    let has_name = |values: &[Word<'_>]| values.len() > 1 && span::parse(&joined(values)).is_none();
+    match (directive, values) {
+        ("rise" | "fall", _) => true,
+        ("monitor", _) => has_name(values),
+        ("timeout", [operation, rest @ ..]) => operation.text.eq_ignore_ascii_case("monitor") && has_name(rest),
+        _ => false,
+    }
+}
+
+/// Reads a line for which [`is_tuning`] holds, or reports why it cannot.
+pub(crate) fn read(name: &Word<'_>, values: &[Word<'_>], report: &mut Report) -> Option<Tuning> {
+    let values = if name.text == "timeout" { &values[1..] } else { values };
+    let (subject, value) = match values.split_last() {
+        Some((last, before)) if !before.is_empty() => (Some(last), before),
+        _ => (None, values),
+    };
+    let text = joined(value);
+    let count = text.parse().ok().filter(|count| (1..=COUNT_MAX).contains(count));
+    let time = span::parse(&text).map(|(time, _)| time).filter(|time| *time >= INTERVAL_MIN);
+    let setting = match name.text {
+        "rise" => count.map(Setting::Rise),
+        "fall" => count.map(Setting::Fall),
+        "timeout" => time.map(Setting::Timeout),
+        _ if text != "0" && boolean(&text) == Some(false) => Some(Setting::Interval(None)),
+        _ => time.map(|time| Setting::Interval(Some(time))),
+    };
+    let Some(setting) = setting else {
+        let help = match name.text {
+            "rise" | "fall" => {
+                format!("write a number from 1 to {COUNT_MAX}, and optionally a check: {} 3 needs", name.text)
+            }
+            _ => format!("write a time of at least {INTERVAL_MIN:?}, then a resource or check: monitor 2 needs"),
+        };
+        report.push(error("bad-value", whole(value, name), format!("`{text}` does not fit here")).help(help));
+        return None;
+    };
+    let span = subject.map_or(name.span.clone(), |word| word.span.clone());
+    Some(Tuning { setting, subject: subject.map(|word| word.text.to_string()), span })
+}
+
+/// Applies the lines to the groups and checks of haresources. A line for one check outranks a line for several.
+pub(crate) fn apply(lines: &[Tuning], groups: &mut [GroupSpec], checks: &mut NodeChecks, report: &mut Report) {
+    let mut ordered: Vec<&Tuning> = lines.iter().collect();
+    // The default timeout follows the interval, so written timeouts come last.
+    ordered.sort_by_key(|line| {
+        (matches!(line.setting, Setting::Timeout(_)), line.subject.as_ref().map(|it| it.contains("::")))
+    });
+    let mut seen = BTreeSet::new();
+    for line in ordered {
+        let kind = match line.setting {
+            Setting::Interval(_) => "monitor",
+            Setting::Timeout(_) => "timeout monitor",
+            Setting::Rise(_) => "rise",
+            Setting::Fall(_) => "fall",
+        };
+        let span = line.span.clone();
+        if !seen.insert((kind, &line.subject)) {
+            report.push(
+                error("duplicate-directive", span, format!("`{kind}` is set twice")).help("remove one of the two"),
+            );
+        } else if line.tune_checks(checks, report) | line.tune_resources(groups) {
+            continue;
+        } else if let Some(subject) = line.subject.as_ref().filter(|_| !report.counts("unknown-resource")) {
+            let what = if matches!(kind, "rise" | "fall") { "needs:: or prefers::" } else { "resource or check" };
+            let wrong = error("unknown-resource", span, format!("haresources has no {what} `{subject}`"));
+            report.push(wrong.help("write it as in haresources, or only the part before its `::`"));
+        } else if line.subject.is_none() {
+            let told = warning("no-effect", span, format!("`{kind}` has no effect"));
+            report.push(told.help("it applies to the needs:: and prefers:: of haresources, and there are none"));
+        }
+    }
+}
+
+impl Tuning {
+    /// Returns true if the line concerns any check.
+    fn tune_checks(&self, checks: &mut NodeChecks, report: &mut Report) -> bool {
+        let is_meant =
+            |name: &str| self.subject.as_ref().is_none_or(|it| it == name || name.split("::").next() == Some(it));
+        let mut is_used = false;
+        for schedule in checks.values_mut().flatten().filter(|it| is_meant(&it.attribute)).map(|it| &mut it.schedule) {
+            is_used = true;
+            match self.setting {
+                Setting::Interval(Some(time)) => {
+                    (schedule.interval, schedule.timeout) = (time, time.max(Duration::from_secs(1)))
+                }
+                Setting::Interval(None) => {
+                    let wrong = error("bad-value", self.span.clone(), "this check cannot be switched off here");
+                    report.push(wrong.help("remove it from haresources instead"));
+                    break;
+                }
+                Setting::Timeout(time) => schedule.timeout = time,
+                Setting::Rise(count) => schedule.rise = count,
+                Setting::Fall(count) => schedule.fall = count,
+            }
+        }
+        is_used
+    }
+
+    /// Returns true if the line concerns any resource.
+    fn tune_resources(&self, groups: &mut [GroupSpec]) -> bool {
+        let Some(subject) = &self.subject else { return false };
+        let mut is_used = false;
+        for resource in groups.iter_mut().flat_map(|group| &mut group.resources).filter(|it| is_called(it, subject)) {
+            match self.setting {
+                Setting::Interval(time) => resource.monitor = time,
+                Setting::Timeout(time) => resource.timeouts.monitor = time,
+                Setting::Rise(_) | Setting::Fall(_) => return false,
+            }
+            is_used = true;
+        }
+        is_used
+    }
+}
+
+/// `wire_check no RESOURCE` of ha.cf, applied to what haresources says.
+/// `text` is that file: a resource that stands in it and was refused needs no second complaint.
+pub(crate) fn unchecked(
+    groups: &mut [GroupSpec],
+    names: &[(String, bool, Range<usize>)],
+    text: &str,
+    report: &mut Report,
+) {
+    if names.is_empty() {
+        return;
+    }
+    let written: BTreeSet<&str> = text.split_whitespace().collect();
+    for (name, check, span) in names {
+        let mut found = false;
+        for resource in groups.iter_mut().flat_map(|group| &mut group.resources) {
+            if resource.id.as_str() == name {
+                resource.wire_check = *check;
+                found = true;
+            }
+        }
+        if !found && !written.contains(name.as_str()) && !report.counts("unknown-resource") {
+            let ids: Vec<&str> = groups.iter().flat_map(|group| &group.resources).map(|r| r.id.as_str()).collect();
+            report.push(
+                error("unknown-resource", span.clone(), format!("haresources has no resource `{name}`"))
+                    .help(format!("write it as there; it has: {}", ids.join(", ")))
+                    .nearest(name, ids.into_iter()),
+            );
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! The state of each group on this node, as the programs of `notify::` are told it.
+
+use super::Resources;
+use crate::Output;
+use crate::cluster::Cluster;
+use crate::effects::Effects;
+use hearth_executor::LocalState;
+use hearth_types::{GroupId, GroupSpec, Timestamp};
+use serde::{Deserialize, Serialize};
+
+/// The priority of a group's first node. Each later node has one less.
+const FIRST_PRIORITY: usize = 100;
+
+/// The states that keepalived reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HookState {
+    /// The whole group is running here.
+    Master,
+    /// Nothing of it is running here, and this node could run it.
+    Backup,
+    /// Nothing of it is running here, and a required check fails or a link is missing.
+    Fault,
+    /// Nothing of it is running here, and the daemon is shutting down.
+    Stop,
+}
+
+impl HookState {
+    /// Returns keepalived's word.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            HookState::Master => "MASTER",
+            HookState::Backup => "BACKUP",
+            HookState::Fault => "FAULT",
+            HookState::Stop => "STOP",
+        }
+    }
+}
+
+/// A change that the hooks of a group must be told, unless an earlier daemon has told them the same since the boot.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Notification {
+    /// The group.
+    pub group: GroupId,
+    /// Its alias, or else its id.
+    pub name: String,
+    /// The programs, in the order in which they are called.
+    pub hooks: Vec<hearth_config::Hook>,
+    /// The new state.
+    pub state: HookState,
+    /// This node's rank for the group, as a priority.
+    pub priority: usize,
+    /// The state was adopted from another cluster manager, which has told the hooks already.
+    pub is_adopted: bool,
+}
+
+impl Resources {
+    /// Tells the driver of each group whose state has changed.
+    pub(crate) fn follow_hooks(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
+        let config = cluster.config();
+        self.hook_states.retain(|group, _| config.hooks.contains_key(group));
+        for (id, hooks) in config.hooks.iter().filter(|_| !config.resources.is_witness(cluster.local())) {
+            let group =
+                cluster.record().and_then(|record| record.model.group(id)).or_else(|| config.resources.group(id));
+            let Some((group, state)) = group.and_then(|it| Some((it, self.hook_state(cluster, it, now)?))) else {
+                continue;
+            };
+            let before = self.hook_states.insert(id.clone(), state);
+            if before == Some(state) {
+                continue;
+            }
+            let rank = group.preferred.iter().position(|node| node == cluster.local()).unwrap_or(group.preferred.len());
+            fx.out.push(Output::Notify(Box::new(Notification {
+                group: id.clone(),
+                name: config.names.get(id).cloned().unwrap_or_else(|| id.to_string()),
+                hooks: hooks.clone(),
+                state,
+                priority: FIRST_PRIORITY.saturating_sub(rank),
+                is_adopted: before.is_none() && cluster.adoptions().local.is_some(),
+            })));
+        }
+    }
+
+    /// Returns `None` while the group is partly running, or while something is not known yet.
+    fn hook_state(&self, cluster: &Cluster, group: &GroupSpec, now: Timestamp) -> Option<HookState> {
+        let states = || group.resources.iter().map(|member| self.executor.local_state(&member.id));
+        let enabled = cluster.record().map_or(group.resources.len(), |it| it.overrides.enabled_members(group).len());
+        if enabled > 0 && states().take(enabled).all(|state| state == LocalState::Started) {
+            // A resource that a probe has found on the wrong node is about to be stopped.
+            let is_assigned = cluster.record()?.assignments.get(&group.id)?.node == *cluster.local();
+            return is_assigned.then_some(HookState::Master);
+        }
+        if states().any(|state| state != LocalState::Stopped) {
+            return None;
+        }
+        if cluster.shutdown().is_some() {
+            return Some(HookState::Stop);
+        }
+        let unservable = cluster.connectivity().unservable(now, cluster.config().cluster.timing.carrier_grace);
+        let has_link = group.resources.iter().all(|member| !unservable.contains(&member.id));
+        Some(if has_link && self.node_checks.is_fit(cluster, &group.id)? {
+            HookState::Backup
+        } else {
+            HookState::Fault
+        })
+    }
+}

@@ -1,0 +1,50 @@
+//! Keeps one task running for each check of `needs::` and `prefers::`.
+
+use crate::messages::Post;
+use hearth_agents::node_check;
+use hearth_agents::script::Scripts;
+use hearth_controller::Input;
+use hearth_types::resource::check::Schedule;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+/// The running checks.
+pub(crate) struct NodeChecks {
+    post: Post,
+    scripts: watch::Sender<Arc<Scripts>>,
+    tasks: BTreeMap<String, (Schedule, JoinHandle<()>)>,
+}
+
+impl NodeChecks {
+    pub(crate) fn new(scripts: Scripts, post: Post) -> NodeChecks {
+        NodeChecks { post, scripts: watch::Sender::new(Arc::new(scripts)), tasks: BTreeMap::new() }
+    }
+
+    /// Gives later runs the environment of reloaded files.
+    pub(crate) fn reconfigure(&self, scripts: Scripts) {
+        self.scripts.send_replace(Arc::new(scripts));
+    }
+
+    /// Starts and ends tasks so that exactly `checks` are running. An unchanged check keeps its counts.
+    pub(crate) fn run(&mut self, checks: BTreeMap<String, Schedule>) {
+        self.tasks.retain(|name, (schedule, task)| {
+            let is_kept = checks.get(name) == Some(schedule);
+            if !is_kept {
+                task.abort();
+            }
+            is_kept
+        });
+        for (name, schedule) in checks {
+            self.tasks.entry(name.clone()).or_insert_with(|| {
+                let (scripts, post) = (self.scripts.subscribe(), self.post.clone());
+                let watch = async move {
+                    let report = |result| post.input(Input::CheckResult { name: name.clone(), result });
+                    node_check::watch(scripts, &name, schedule, report).await;
+                };
+                (schedule, tokio::spawn(watch))
+            });
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! `needs::`, `prefers::`, `notify::`, delayed failback, and what else moves with an address, under a client.
+
+use crate::bench::{Bench, PATIENCE, UDP, ms};
+use hearth_lab::{Files, now, wait_until};
+use std::time::Duration;
+
+const FAST: &str = "monitor 100ms needs\nfall 2\nrise 2\n";
+/// Passes unless `/mnt/ha.d/sick` exists on the node.
+const WELL: &str = "test::!::-e::/mnt/ha.d/sick";
+const HOOK: &str =
+    "#!/bin/sh\necho \"$*\" >>/mnt/ha.d/calls\n[ ! -e /mnt/ha.d/broken ] || { echo 'no such table' >&2; exit 3; }\n";
+
+fn cold(line: &str, ha_cf: &str) -> Bench {
+    let shipped = ["IProute", "IPrule", "VirtualMAC", "shellfuncs"].map(|name| {
+        let path = format!("{}/resources/heartbeat/{name}", env!("CARGO_MANIFEST_DIR"));
+        (name.to_owned(), std::fs::read_to_string(path).unwrap())
+    });
+    let scripts = shipped.into_iter().chain([("hook".to_owned(), HOOK.to_owned())]).collect();
+    let mut files = Files { haresources: format!("a {line}\n"), scripts, ..Files::default() };
+    files.ha_cf.push_str(ha_cf);
+    Bench::cold(files, UDP)
+}
+
+fn sh(bench: &Bench, node: &str, script: &str) -> String {
+    bench
+        .cluster
+        .lab
+        .machine(node)
+        .unwrap()
+        .run(&["sh", "-c", script])
+        .unwrap_or_else(|error| bench.fail(&format!("{error:#}")))
+}
+
+fn set(bench: &Bench, node: &str, file: &str, exists: bool) -> u64 {
+    let (path, at) = (bench.cluster.lab.room(node).join("ha.d").join(file), now());
+    if exists { std::fs::write(path, "") } else { std::fs::remove_file(path) }.unwrap();
+    at
+}
+
+fn await_summary(bench: &Bench, node: &str, text: &str) {
+    bench.wait(node, text, |status| status.summary.contains(text));
+}
+
+/// Waits until the hook of `node` has been told exactly these states.
+#[track_caller]
+fn await_calls(bench: &Bench, node: &str, expected: &str) {
+    let calls = || {
+        let text = std::fs::read_to_string(bench.cluster.lab.room(node).join("ha.d/calls")).unwrap_or_default();
+        text.lines().filter_map(|line| line.split(' ').nth_back(1)).collect::<Vec<_>>().join(" ")
+    };
+    if wait_until(PATIENCE, Duration::from_millis(10), || (calls() == expected).then_some(())).is_none() {
+        bench.fail(&format!("{node} was told `{}`, not `{expected}`", calls()));
+    }
+}
+
+/// Harm: the address stays with a dead proxy, or moves to a node whose proxy is dead too.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_address_follows_a_required_check() {
+    let bench = cold(&format!("10.77.0.50/24/eth0 needs::{WELL}"), FAST).warm();
+    let began = set(&bench, "b", "sick", true);
+    await_summary(&bench, "a", "There is no standby: b fails the check needs::test");
+    assert!(!bench.cluster.hearth("a", &["standby"]).unwrap().status.success());
+    set(&bench, "b", "sick", false);
+    await_summary(&bench, "a", "every node is online");
+
+    bench.served_by("b", set(&bench, "a", "sick", true));
+    await_summary(&bench, "b", "a fails the check");
+    set(&bench, "b", "sick", true);
+    bench.wait("a", "the group is stopped", |status| status.groups[0].node.is_none() && status.health == "failed");
+    bench.served_by("a", set(&bench, "a", "sick", false));
+    assert_eq!(bench.sample(began, now()).owners.two, 0);
+}
+
+/// Harm: an upgrade of the daemon moves the address, because its checks have no result yet.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_restarted_daemon_moves_nothing_and_calls_no_hook() {
+    let bench = cold(&format!("10.77.0.50/24/eth0 needs::{WELL} notify::/mnt/ha.d/resource.d/hook"), FAST).warm();
+    await_calls(&bench, "a", "BACKUP MASTER");
+    let began = now();
+    for node in ["a", "b"] {
+        let machine = bench.cluster.lab.machine(node).unwrap();
+        let daemon = machine.processes().into_iter().filter(|it| it.name == "hearthd").max_by_key(|it| it.pid).unwrap();
+        machine.signal(&daemon, nix::sys::signal::Signal::SIGKILL).unwrap();
+        bench.settled("a");
+    }
+    assert!(!bench.sample(began, now()).has_left("a"));
+    bench.order("a", &["standby"]);
+    await_calls(&bench, "a", "BACKUP MASTER BACKUP");
+    await_calls(&bench, "b", "BACKUP MASTER");
+}
+
+/// Harm: the address waits for the next interval although the process has exited.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_exit_of_a_process_counts_at_once() {
+    let bench = cold("10.77.0.50/24/eth0 needs::process:proxy", "monitor 1000s needs\nfall 5\n");
+    let start = "ln -s $(command -v sleep) /mnt/ha.d/proxy; /mnt/ha.d/proxy infinity >/dev/null 2>&1 & echo $!";
+    let pids = ["a", "b"].map(|node| sh(&bench, node, start));
+    let bench = bench.warm();
+    let killed = now();
+    sh(&bench, "a", &format!("kill {}", pids[0].trim()));
+    bench.served_by("b", killed);
+}
+
+/// Harm: a group leaves for a node that is no better, or stops although a preferred check is not required.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_preferred_check_moves_only_to_a_better_node() {
+    let bench = cold(&format!("10.77.0.50/24/eth0 prefers::{WELL}"), "monitor 100ms prefers\n").warm();
+    bench.order("a", &["clear"]);
+    bench.served_by("b", set(&bench, "a", "sick", true));
+    bench.settled("b");
+    let since = set(&bench, "b", "sick", true);
+    let failures =
+        |status: &hearth_control::Status| status.attributes.iter().filter(|it| it.value.starts_with("no")).count();
+    bench.wait("a", "both checks fail", |status| failures(status) == 2);
+    assert!(!bench.sample(since, bench.watch(ms(300))).has_left("b"));
+    bench.served_by("a", set(&bench, "a", "sick", false));
+}
+
+/// Harm: the address returns to a node the moment that its proxy is up, and leaves again with the next failure.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn failback_waits_for_its_delay() {
+    let bench = cold(&format!("10.77.0.50/24/eth0 needs::{WELL}"), &format!("{FAST}auto_failback on 2s\n")).warm();
+    bench.order("a", &["clear"]);
+    bench.served_by("b", set(&bench, "a", "sick", true));
+    let recovered = set(&bench, "a", "sick", false);
+    assert!(bench.served_by("a", recovered) - recovered >= ms(2000));
+}
+
+/// Harm: a hook misses a change, gets two out of order, or fails unnoticed.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn hooks_are_told_every_change_in_order() {
+    let line = format!("10.77.0.50/24/eth0 name::web needs::{WELL} notify::/mnt/ha.d/resource.d/hook::own");
+    let bench = cold(&line, FAST).warm();
+    await_calls(&bench, "a", "BACKUP MASTER");
+    assert_eq!(sh(&bench, "b", "cat /mnt/ha.d/calls").trim(), "own INSTANCE web BACKUP 99");
+    set(&bench, "a", "sick", true);
+    await_calls(&bench, "a", "BACKUP MASTER FAULT");
+    set(&bench, "a", "broken", true);
+    set(&bench, "a", "sick", false);
+    await_calls(&bench, "a", "BACKUP MASTER FAULT BACKUP");
+    bench.order("b", &["stop"]);
+    await_calls(&bench, "a", "BACKUP MASTER FAULT BACKUP MASTER");
+    await_calls(&bench, "b", "BACKUP MASTER STOP");
+    let timeline = String::from_utf8(bench.cluster.hearth("a", &["timeline"]).unwrap().stdout).unwrap();
+    assert!(timeline.contains("failed for web BACKUP") && timeline.contains("no such table"), "{timeline}");
+}
+
+/// Harm: `hearth apply` of a mistyped check stops the group on all nodes.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_new_check_that_passes_nowhere_is_refused() {
+    let (bench, since) = (cold("10.77.0.50/24/eth0", "").warm(), now());
+    let apply = |check: &str| {
+        let line = format!("a 10.77.0.50/24/eth0 needs::{check}\n");
+        std::fs::write(bench.cluster.lab.room("a").join("ha.d/haresources"), line).unwrap();
+        bench.cluster.hearth("a", &["apply", "--yes", "-d", "/mnt/ha.d"]).unwrap()
+    };
+    let refused = apply("process:haprxy");
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("fails on every online node"), "{refused:?}");
+    let applied = apply(WELL);
+    assert!(String::from_utf8_lossy(&applied.stdout).contains("nothing starts, stops or moves"), "{applied:?}");
+    bench.settled("a");
+    assert!(!bench.sample(since, now()).has_left("a"));
+    bench.served_by("b", set(&bench, "a", "sick", true));
+}
+
+/// Harm: the group stays for a minute on a node where nothing could be restarted.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_check_with_nothing_to_restart_moves_the_group() {
+    let bench = cold(&format!("10.77.0.50/24/eth0 check::{WELL}"), "monitor 100ms check\n").warm();
+    bench.served_by("b", set(&bench, "a", "sick", true));
+}
+
+/// Harm: clients see another MAC address after a move, or a route stays behind.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_virtual_mac_routes_and_rules_move_with_the_address() {
+    let line = "VirtualMAC::vmac5::eth0::00:00:5e:00:01:05 10.77.0.50/32/vmac5 IProute::192.0.2.0/24::via::10.77.0.9::table::7 \
+                IPrule::from::192.0.2.7::table::7 IProute::[2001:db8::]/64::dev::eth0";
+    let (bench, began) = (cold(line, "").warm(), now());
+    let listed = "ip -o link show type macvlan; ip route show table all proto 106; ip rule show | sed -n '/proto 106/p'";
+    let lines = |node| sh(&bench, node, listed).lines().count();
+    for (from, to) in [("a", "b"), ("b", "a")] {
+        assert_eq!((lines(from), lines(to)), (4, 0), "{}", sh(&bench, from, listed));
+        let neighbour = bench.cluster.lab.client().run(&["ip", "neighbour", "show", "10.77.0.50"]).unwrap();
+        assert!(neighbour.contains("00:00:5e:00:01:05"), "{neighbour}");
+        bench.served_by(to, bench.order(from, &["standby"]));
+    }
+    let frozen = now();
+    bench.cluster.lab.machine("a").unwrap().freeze().unwrap();
+    bench.served_by("b", frozen);
+    assert!(bench.sample(began, bench.watch(ms(500))).owners.order().ends_with(&["b"]));
+    bench.cluster.lab.machine("a").unwrap().thaw();
+    bench.wait("b", "a has stopped its copy", |_| lines("a") == 0);
+}
