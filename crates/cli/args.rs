@@ -159,6 +159,14 @@ pub(crate) enum Command {
     Withdraw(crate::drill::WithdrawOptions),
     /// Write one archive for a support case, without keys and passwords
     Report(crate::report::ReportOptions),
+    /// Translate the configuration of keepalived or Pacemaker; changes nothing on the nodes
+    #[command(subcommand)]
+    Import(crate::import::ImportCommand),
+    /// Take a running cluster over from keepalived, Heartbeat or Pacemaker without an outage, over your own ssh
+    Migrate(crate::migrate::MigrateOptions),
+    /// The helper that `hearth migrate` runs on each node
+    #[command(hide = true)]
+    MigrateNode,
     /// Make a cluster of machines on which Hearth is installed, over your own ssh
     Setup(crate::setup::SetupOptions),
     /// Shut hearthd down on this node, after its groups have moved away; or on all nodes

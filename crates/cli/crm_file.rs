@@ -170,6 +170,22 @@ impl File {
         located
     }
 
+    /// Returns the file in crm syntax.
+    pub(crate) fn crm_text(&self) -> &str {
+        self.source.crm_text()
+    }
+
+    /// Returns its errors, the parts that the translation has left out, and what hearthd will not run, each with its line.
+    pub(crate) fn problems(&self) -> Vec<(usize, String)> {
+        let errors = self.complaints.iter().filter(|(_, _, it)| it.level == Level::Error);
+        let mut all: Vec<(usize, String)> = errors.map(|(line, _, it)| (*line, it.title.clone())).collect();
+        if all.is_empty() {
+            all = self.objections();
+        }
+        all.extend(self.left_out());
+        all
+    }
+
     /// Fails if the file has errors or its translation is incomplete. Prints each part that is left out.
     fn require_complete(&self) -> Result<Exit, Trouble> {
         let left_out = self.left_out();

@@ -30,9 +30,11 @@ mod habits;
 #[path = "../daemon/options.rs"]
 mod hearthd;
 mod hearthd_check;
+mod import;
 mod labels;
 mod list;
 mod lvs;
+mod migrate;
 mod monitor;
 mod moves;
 mod node_list;
@@ -179,6 +181,9 @@ fn run(command: Command, socket: &Path) -> Result<Exit, Trouble> {
         Command::Drill(options) => drill::run(socket, &options, &look),
         Command::Withdraw(options) => drill::withdraw(socket, &options),
         Command::Report(options) => report::run(socket, &options),
+        Command::Import(command) => import::run(&command),
+        Command::Migrate(options) => migrate::run(&options),
+        Command::MigrateNode => migrate::serve(socket),
         Command::Setup(options) => setup::run(&options),
         Command::Stop(options) => moves::stop(socket, &options),
         Command::Demo(options) => demo::run(&options, &look),

@@ -185,7 +185,8 @@ fn a_virtual_mac_routes_and_rules_move_with_the_address() {
     let line = "VirtualMAC::vmac5::eth0::00:00:5e:00:01:05 10.77.0.50/32/vmac5 IProute::192.0.2.0/24::via::10.77.0.9::table::7 \
                 IPrule::from::192.0.2.7::table::7 IProute::[2001:db8::]/64::dev::eth0";
     let (bench, began) = (cold(line, "").warm(), now());
-    let listed = "ip -o link show type macvlan; ip route show table all proto 106; ip rule show | sed -n '/proto 106/p'";
+    let listed =
+        "ip -o link show type macvlan; ip route show table all proto 106; ip rule show | sed -n '/proto 106/p'";
     let lines = |node| sh(&bench, node, listed).lines().count();
     for (from, to) in [("a", "b"), ("b", "a")] {
         assert_eq!((lines(from), lines(to)), (4, 0), "{}", sh(&bench, from, listed));

@@ -57,22 +57,24 @@ impl Host {
         not_started(&command.arg(line.join(OsStr::new(" "))).exec())
     }
 
+    /// Starts a shell command there, with pipes for its input, output and errors.
+    pub(crate) fn spawn(&self, command: &str) -> Result<std::process::Child, Trouble> {
+        let mut ssh = Command::new(ssh());
+        ssh.args(OPTIONS).arg("--").arg(&self.0).arg(command);
+        ssh.stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .map_err(|error| not_started(&error))
+    }
+
     /// Runs a script there by `sh`, as root or by sudo; gives what it printed.
     ///
     /// # Errors
     /// The machine is not reached, or the script fails: its last words are in the text.
     pub(crate) fn run(&self, script: &str) -> Result<String, Trouble> {
         let shell = "if [ \"$(id -u)\" = 0 ]; then exec sh -s; else exec sudo -n sh -s; fi";
-        let mut child = Command::new(ssh())
-            .args(OPTIONS)
-            .arg("--")
-            .arg(&self.0)
-            .arg(shell)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .map_err(|error| not_started(&error))?;
+        let mut child = self.spawn(shell)?;
         // The pipe is larger than any of our scripts; one that nobody reads ends with the program.
         let written = child.stdin.take().map(|mut stdin| stdin.write_all(script.as_bytes()));
         let output = child.wait_with_output().map_err(|error| not_started(&error))?;

@@ -94,6 +94,17 @@ impl Gate {
         }
     }
 
+    /// Removes the table that a dead daemon has left, so that its addresses answer without it. Fails while that daemon lives.
+    pub fn remove_left() -> Result<(), GateError> {
+        if !Gate::is_left() {
+            return Ok(());
+        }
+        let socket = Netlink::open(SockProtocol::NetlinkNetFilter, 0)?;
+        let mut batch = Batch::new(TABLE, socket.sequence());
+        batch.delete_table();
+        commit(&socket, batch)
+    }
+
     /// Opens with those table flags, or with none where the kernel refuses them.
     fn open_as(lease: Duration, wished: u32) -> Result<Gate, GateError> {
         let owner = Netlink::open(SockProtocol::NetlinkNetFilter, 0)?;

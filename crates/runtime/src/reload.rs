@@ -168,7 +168,7 @@ impl Fresh {
 }
 
 /// Runs each required check that a group does not have in `old` once. Returns those that fail, with the reason.
-async fn try_new_checks(old: &Graph, new: &Config, folders: &Folders) -> BTreeMap<String, String> {
+pub async fn try_new_checks(old: &Graph, new: &Config, folders: &Folders) -> BTreeMap<String, String> {
     let is_new =
         |group, name: &str| old.checks().get(group).is_none_or(|all| all.iter().all(|it| it.attribute != name));
     let checks = new.graph.checks().iter().flat_map(|(group, all)| all.iter().map(move |check| (group, check)));

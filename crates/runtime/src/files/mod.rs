@@ -89,7 +89,7 @@ fn kind_of(facts: &Metadata) -> &'static str {
 ///
 /// # Errors
 /// The folder or the disk refuses; the old file stands, and the message names it.
-pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let put = || -> io::Result<()> {
         let is_there = path.symlink_metadata().is_ok();
         let path = if is_there { path.canonicalize()? } else { path.to_owned() };

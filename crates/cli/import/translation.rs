@@ -1,0 +1,103 @@
+//! The result of an import: Hearth's files, and a finding for every line of the old ones.
+
+use crate::page::{clean, clean_lines};
+use crate::trouble::{Exit, Trouble};
+use serde::{Deserialize, Serialize};
+use std::fmt::Write as _;
+
+/// What became of a line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Verdict {
+    Translated,
+    /// It is not needed.
+    Dropped,
+    /// Hearth will behave differently, or the line never did what it seems to.
+    Warning,
+    /// It cannot be translated.
+    Refused,
+}
+
+/// One line of the report.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Finding {
+    /// `FILE:LINE: KEYWORD`, or nothing if it concerns the whole cluster.
+    pub(crate) place: String,
+    pub(crate) verdict: Verdict,
+    pub(crate) text: String,
+}
+
+/// A file for /etc/ha.d.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OutputFile {
+    /// Its path below that directory.
+    pub(crate) name: String,
+    pub(crate) text: String,
+    pub(crate) mode: u32,
+}
+
+impl OutputFile {
+    pub(crate) fn new(name: &str, text: String, mode: u32) -> OutputFile {
+        OutputFile { name: name.to_owned(), text, mode }
+    }
+}
+
+/// The files and the report.
+#[derive(Debug, Default)]
+pub(crate) struct Translation {
+    pub(crate) files: Vec<OutputFile>,
+    pub(crate) findings: Vec<Finding>,
+}
+
+impl Translation {
+    /// Adds a finding that concerns the whole cluster.
+    pub(crate) fn add(&mut self, verdict: Verdict, text: impl Into<String>) {
+        self.findings.push(Finding { place: String::new(), verdict, text: text.into() });
+    }
+
+    pub(crate) fn is_refused(&self) -> bool {
+        self.findings.iter().any(|finding| finding.verdict == Verdict::Refused)
+    }
+
+    pub(crate) fn require_complete(&self) -> Result<(), Trouble> {
+        let trouble = Trouble::new(Exit::Configuration, "the configuration cannot be translated completely");
+        if self.is_refused() {
+            Err(trouble.help("change or remove what is refused above, in a copy of the files"))
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(crate) fn files_text(&self) -> String {
+        let file =
+            |file: &OutputFile| format!("==> /etc/ha.d/{} <==\n{}\n\n", file.name, clean_lines(file.text.trim_end()));
+        self.files.iter().map(file).collect()
+    }
+
+    /// Returns the findings, the most serious last.
+    pub(crate) fn report_text(&self, is_verbose: bool) -> String {
+        let mut text = String::new();
+        let sections = [
+            (Verdict::Translated, "Translated"),
+            (Verdict::Dropped, "Not needed"),
+            (Verdict::Warning, "Warnings"),
+            (Verdict::Refused, "Refused"),
+        ];
+        for (verdict, heading) in sections {
+            let findings: Vec<&Finding> = self.findings.iter().filter(|it| it.verdict == verdict).collect();
+            if findings.is_empty() {
+                continue;
+            }
+            if verdict == Verdict::Translated && !is_verbose {
+                let _ = writeln!(text, "{} statements were translated; --verbose lists them.\n", findings.len());
+                continue;
+            }
+            let _ = writeln!(text, "{heading}:");
+            for Finding { place, text: reason, .. } in findings {
+                let separator = if place.is_empty() || reason.is_empty() { "" } else { ": " };
+                let _ = writeln!(text, "  {}{separator}{}", clean(place), clean(reason));
+            }
+            text.push('\n');
+        }
+        text
+    }
+}

@@ -1,0 +1,115 @@
+//! The helper's access to its machine: programs, systemd, addresses and UDP ports.
+
+use super::{Outcome, files};
+use crate::migrate::protocol::{Facts, Manager};
+use hearth_runtime::Snapshot;
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+const POLL: Duration = Duration::from_millis(50);
+/// How long the trial of the heartbeat paths waits for all peers.
+const GREET_WITHIN: Duration = Duration::from_secs(3);
+
+/// Runs a program, and returns what it has printed.
+pub(super) fn run(words: &[&str]) -> Outcome<String> {
+    let path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+    let output = Command::new(words[0]).args(&words[1..]).env("PATH", path).stdin(Stdio::null()).output();
+    let output = output.map_err(|error| format!("{} cannot be run: {error}", words[0]))?;
+    match output.status.success() {
+        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        false => Err(format!("`{}` failed: {}", words.join(" "), String::from_utf8_lossy(&output.stderr).trim())),
+    }
+}
+
+/// Polls until `is_met`, for at most `within`. Returns its last result.
+pub(super) fn wait_until(within: Duration, mut is_met: impl FnMut() -> bool) -> bool {
+    let began = Instant::now();
+    while !is_met() {
+        if began.elapsed() >= within {
+            return false;
+        }
+        std::thread::sleep(POLL);
+    }
+    true
+}
+
+/// Returns a lock that only one helper holds at a time.
+pub(super) fn lock(within: Duration) -> Outcome<File> {
+    let file = File::create("/run/hearth-migration.lock").map_err(|error| format!("this needs root: {error}"))?;
+    let is_locked = wait_until(within, || file.try_lock().is_ok());
+    if is_locked { Ok(file) } else { Err("another `hearth migrate` is using this node".to_owned()) }
+}
+
+pub(super) fn is_active(unit: &str) -> bool {
+    run(&["systemctl", "is-active", "--quiet", unit]).is_ok()
+}
+
+/// Returns the main process of a unit, or `None` if it has none.
+pub(super) fn main_process(unit: &str) -> Outcome<Option<i32>> {
+    let text = run(&["systemctl", "show", "--property=MainPID", "--value", unit])?;
+    Ok(text.trim().parse().ok().filter(|pid| *pid > 0))
+}
+
+pub(super) fn snapshot() -> Outcome<Snapshot> {
+    Snapshot::read().map_err(|error| format!("the addresses cannot be listed: {error}"))
+}
+
+pub(super) fn host_name() -> String {
+    nix::unistd::gethostname().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default()
+}
+
+pub(super) fn survey() -> Outcome<Facts> {
+    if !Path::new("/run/systemd/system").exists() {
+        return Err("this node does not run systemd".to_owned());
+    }
+    let network = snapshot()?;
+    let addresses =
+        network.addresses.iter().filter_map(|it| Some((it.ip, it.prefix, network.links.get(&it.index)?.name.clone())));
+    Ok(Facts {
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        name: host_name(),
+        progress: files::progress()?,
+        running: Manager::ALL.into_iter().filter(|manager| is_active(manager.units()[0])).collect(),
+        runs_hearthd: is_active(super::hearthd::UNIT),
+        has_ha_cf: Path::new(files::DIRECTORY).join("ha.cf").exists(),
+        has_state: std::fs::read_dir(files::STATE).is_ok_and(|mut entries| entries.next().is_some()),
+        keepalived_conf: super::old::keepalived_conf()?,
+        addresses: addresses.collect(),
+    })
+}
+
+/// Opens the ports of the heartbeat paths.
+pub(super) fn listen(paths: &[(String, u16)]) -> Outcome<Vec<UdpSocket>> {
+    let open = |port: u16| {
+        let socket = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, port))
+            .or_else(|_| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)))?;
+        socket.set_nonblocking(true).map(|()| socket)
+    };
+    let ports: BTreeSet<u16> = paths.iter().map(|(_, port)| *port).collect();
+    ports
+        .into_iter()
+        .map(|port| open(port).map_err(|error| format!("UDP port {port} cannot be opened: {error}")))
+        .collect()
+}
+
+/// Sends this node's name to `targets`, and returns the other names that arrive, until there are `count` of them.
+pub(super) fn greet(sockets: &[UdpSocket], targets: &[SocketAddr], count: usize) -> Vec<String> {
+    let (own, mut heard) = (host_name(), BTreeSet::new());
+    wait_until(GREET_WITHIN, || {
+        for socket in sockets {
+            // An address that cannot be reached shows as a name that its node does not hear.
+            targets.iter().for_each(|target| drop(socket.send_to(own.as_bytes(), target)));
+            let mut name = [0; 255];
+            let names = std::iter::from_fn(|| {
+                socket.recv(&mut name).ok().map(|it| String::from_utf8_lossy(&name[..it]).into_owned())
+            });
+            heard.extend(names.take(1000).filter(|name| *name != own));
+        }
+        heard.len() >= count
+    });
+    heard.into_iter().collect()
+}
