@@ -9,7 +9,7 @@ use crate::agreement::{Agreement, REPEAT};
 use crate::cluster::Cluster;
 use crate::effects::{Effects, refused};
 use crate::requests::outcomes::{Outcomes, outcome};
-use hearth_cib::{Entry, Override, RequestId};
+use hearth_cib::{Entry, Override, Rejection, RequestId};
 use hearth_control::{Reply, TimelineEvent, Which};
 use hearth_scheduler::Alive;
 use hearth_types::{GroupId, GroupSpec, Index, NodeName, Timestamp};
@@ -215,6 +215,10 @@ impl Requests {
             if now >= order.repeat_at {
                 order.repeat_at = now + agreement.repeat_to_dc_after(cluster, REPEAT);
                 if !is_applied(cluster, &order.request) {
+                    if let Some(reply) = refuse_if_obsolete(cluster, &order.entry) {
+                        fx.reply(order.token, reply, false);
+                        continue;
+                    }
                     agreement.submit(cluster, vec![order.entry.clone()]);
                 }
             }
@@ -274,6 +278,19 @@ impl Requests {
     pub(crate) fn take_deferred(&mut self) -> Vec<Early> {
         std::mem::take(&mut self.early)
     }
+}
+
+/// Returns the refusal of a command that names something which was removed meanwhile. The DC would never accept its entry.
+fn refuse_if_obsolete(cluster: &Cluster, entry: &Entry) -> Option<Reply> {
+    let mut record = cluster.ledger().record()?.clone();
+    let name = match record.apply(record.applied.next(), entry).err()? {
+        Rejection::UnknownGroup { group } => group.to_string(),
+        Rejection::UnknownNode { node } => node.to_string(),
+        Rejection::UnknownResource { resource } => resource.to_string(),
+        _ => return None,
+    };
+    let reason = format!("{name} was removed from the configuration before this command took effect");
+    Some(refused(reason, Some("check `hearth status`, then run the command again"), false))
 }
 
 pub(crate) fn is_applied(cluster: &Cluster, request: &RequestId) -> bool {

@@ -102,3 +102,15 @@ fn the_first_record_takes_a_list_by_which_nobody_founded() {
          list a a b c",
     );
 }
+
+#[test]
+fn a_move_is_answered_when_a_reload_removes_one_of_its_groups() {
+    must_be_well(
+        7_012_301,
+        "start a
+         start b
+         run 78125us
+         standby b
+         reload b 2",
+    );
+}
