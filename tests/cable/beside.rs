@@ -1,6 +1,7 @@
 //! The same faults with other products, where they are installed: what their users would feel on this machine at this hour.
 //! That somebody else takes the address is seen; how fast, and whether two answer for it, is written down and judged by nobody.
 
+mod checks;
 mod keepalived;
 mod moves;
 mod pacemaker;

@@ -23,6 +23,7 @@ mod dlm;
 mod drbd;
 mod drill;
 mod golden;
+mod import;
 mod interface;
 mod remote;
 mod replay;

@@ -43,6 +43,11 @@ SCRIPT
 }
 
 end_all() {
+    local code=$? name
+    for name in "$LAB"/*/pid; do
+        name=$(basename "$(dirname "$name")")
+        [ $code = 0 ] || on "$name" journalctl --quiet --no-hostname --lines 25 | sed "s/^/$name: /" >&2 || true
+    done
     kill "${OBSERVERS[@]}" 2>/dev/null || true
     wait "${OBSERVERS[@]}" 2>/dev/null || true
     end

@@ -146,7 +146,7 @@ scene_heartbeat() {
     hosts "$@" web1 web2
     local name before
     for name in web1 web2; do
-        put $name /etc/ha.d/ha.cf <<<$'node web1 web2\nbcast eth0 eth1\nkeepalive 1\ndeadtime 5\ninitdead 10\nauto_failback off'
+        put $name /etc/ha.d/ha.cf <<<$'node web1 web2\nbcast eth0 eth1\nkeepalive 1\ndeadtime 5\ninitdead 10\nauto_failback off\nlogfacility daemon'
         put $name /etc/ha.d/authkeys 600 <<<$'auth 1\n1 sha1 a-key-that-only-this-lab-knows'
         put $name /etc/ha.d/haresources <<<"web1 $FIRST/24/eth0 hello"$'\n'"web2 $SECOND/24/eth0"
         put $name /etc/ha.d/resource.d/hello 755 <<'SCRIPT'
@@ -186,8 +186,13 @@ SCRIPT
     require_one_owner "the migrations"
 }
 
-pacemaker_state() { on web1 sh -c 'systemctl show -P MainPID haproxy; cat /run/resource-agents/Stateful-*' && on web2 sh -c 'systemctl show -P MainPID haproxy; cat /run/resource-agents/Stateful-*'; }
-is_promoted() { on "$1" sh -c 'grep -qix "promoted\|master" /run/resource-agents/Stateful-*'; }
+pacemaker_state() {
+    local name
+    for name in web1 web2; do
+        on $name sh -c 'systemctl show --property MainPID haproxy; cat /run/Stateful-*'
+    done
+}
+is_promoted() { on "$1" sh -c 'grep -qix promoted /run/Stateful-*'; }
 
 scene_pacemaker() {
     hosts "$@" web1 web2

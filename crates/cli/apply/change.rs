@@ -17,7 +17,7 @@ use std::time::Duration;
 /// The longest comment in the history, in characters.
 const COMMENT_MAX: usize = 200;
 
-/// The files that all nodes are to run.
+/// The files that all nodes should have.
 pub(super) struct Goal {
     pub(super) files: ConfigFiles,
     pub(super) comment: Option<String>,

@@ -19,7 +19,7 @@ pub(super) struct Installed {
     pub(super) number: u64,
     /// Why the resources are not as planned.
     pub(super) problem: Option<String>,
-    /// What the operator must do next, or the first line of the status.
+    /// The operator's next step, or the first line of the status.
     summary: String,
 }
 

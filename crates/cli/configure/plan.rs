@@ -16,7 +16,7 @@ use std::time::Duration;
 /// Longest list of resources whose times are asked for.
 const ASKED: usize = 20;
 
-/// What the cluster will do, as lines of text.
+/// The planned actions, as lines of text.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     pub(crate) steps: Vec<String>,
@@ -31,7 +31,7 @@ impl Plan {
     /// Returns the plan for loading `config`. `directory` holds the configuration files.
     ///
     /// # Errors
-    /// No daemon answers. A daemon that withholds its state is no error: the plan then says why it is unknown.
+    /// No daemon answers. A daemon that withholds its state is not an error: the plan then says why it is unknown.
     pub(crate) fn of(socket: &Path, directory: &Path, config: &Config) -> Result<Plan, Trouble> {
         plan(socket, directory, config)
     }

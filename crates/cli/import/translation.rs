@@ -5,7 +5,7 @@ use crate::trouble::{Exit, Trouble};
 use serde::{Deserialize, Serialize};
 use std::fmt::Write as _;
 
-/// What became of a line.
+/// The result of translating a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Verdict {
     Translated,

@@ -81,7 +81,7 @@ pub(super) struct Facts {
     pub(super) addresses: Vec<(IpAddr, u8, String)>,
 }
 
-/// What Hearth's files mean on a node.
+/// The meaning of Hearth's files on a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Inspection {
     pub(super) nodes: Vec<String>,

@@ -54,7 +54,7 @@ impl Config {
     }
 }
 
-/// A program that is told when the state of a group changes on this node.
+/// A program that is called when the state of a group changes on this node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hook {
     /// Its full path.

@@ -122,7 +122,7 @@ pub enum FileResult {
     },
 }
 
-/// What would follow on one node from files that have no errors.
+/// The effects on one node of files that have no errors.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct FileCheck {
     /// Why loading the files now would harm the cluster.

@@ -103,7 +103,7 @@ pub struct Why {
     pub subject: String,
     /// The latest event that explains the present state; `None` if this run of the daemon has seen none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub latest: Option<TimelineEvent>,
+    pub latest: Option<Box<TimelineEvent>>,
     /// The present state and its reason.
     pub answer: String,
     /// Every node with what speaks for or against it, best first.

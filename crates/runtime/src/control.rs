@@ -102,7 +102,7 @@ struct Asker {
     sees_secrets: bool,
 }
 
-/// What the main thread is asked to do with configuration files.
+/// A request to the main thread about configuration files.
 pub(crate) enum MainRequest {
     /// `hearth reload`.
     Reload { by: String, force: bool, answer: oneshot::Sender<Reply> },
@@ -407,7 +407,7 @@ fn fill_in(reply: &mut Reply) {
             }
         }
         Reply::Timeline { events: list, .. } => events(list),
-        Reply::Why { why } => why.history.iter_mut().chain(&mut why.latest).for_each(crate::history::stamp),
+        Reply::Why { why } => why.history.iter_mut().chain(why.latest.as_deref_mut()).for_each(crate::history::stamp),
         Reply::History { .. } | Reply::Files { .. } => {}
         Reply::State { .. } | Reply::Done { .. } | Reply::Refused { .. } | Reply::Overtaken | Reply::Failed { .. } => {}
     }

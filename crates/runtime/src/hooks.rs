@@ -57,9 +57,13 @@ fn failure(program: &str, change: &Notification, reason: &str) -> Input {
     Input::HookFailed { program: program.to_owned(), text }
 }
 
+/// Returns no states if the file is missing or damaged, so that the hooks are called again.
+fn read_states(path: &Path) -> BTreeMap<GroupId, HookState> {
+    std::fs::read(path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+}
+
 async fn work(path: PathBuf, mut changes: mpsc::Receiver<(Notification, Environment)>, post: Post) {
-    let stored = std::fs::read(&path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-    let mut told: BTreeMap<GroupId, HookState> = stored.unwrap_or_default();
+    let mut told = read_states(&path);
     while let Some((change, environment)) = changes.recv().await {
         let before = told.insert(change.group.clone(), change.state);
         if before == Some(change.state) {
@@ -82,5 +86,18 @@ async fn work(path: PathBuf, mut changes: mpsc::Receiver<(Notification, Environm
         if let Err(error) = crate::files::replace(&path, &serde_json::to_vec(&told).unwrap_or_default()) {
             tracing::warn!("{}: {error}", path.display());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Harm: an upgrade calls every hook again.
+    #[test]
+    fn stored_states_open() {
+        let states = read_states(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/stored/hooks.json"));
+        let states: Vec<&str> = states.values().map(|state| state.as_str()).collect();
+        assert_eq!(states, ["MASTER", "BACKUP", "FAULT", "STOP"]);
     }
 }

@@ -47,9 +47,9 @@ pub(crate) struct Fresh {
     write: Option<Write>,
     pub(crate) sources: Sources,
     pub(crate) config: Config,
-    /// What loading them would mean on this node.
+    /// The effects of loading them on this node.
     pub(crate) check: FileCheck,
-    /// What it would mean for the cluster's resources.
+    /// The effects on the cluster's resources.
     pub(crate) review: Review,
     /// The resources whose agent is not installed here.
     lacking: BTreeSet<ResourceId>,

@@ -30,15 +30,7 @@ impl World {
             Output::PetWatchdog { not_after, .. } => self.pet_until(node, not_after),
             Output::CloseWatchdog => machine.reset_at = None,
             Output::ResetSelf { what } => self.reset_self(node, &what),
-            Output::StartOp(request) => {
-                self.start_op(node, &request);
-                if self.site.mutant == Some(Mutant::StartsOutOfOrder) && request.action == OpAction::Start {
-                    self.start_next(node, &request);
-                }
-                if self.site.mutant == Some(Mutant::StartsTwice) && request.action == OpAction::Start {
-                    self.start_op(node, &request);
-                }
-            }
+            Output::StartOp(request) => self.start_op_with_mutants(node, &request),
             Output::CancelOp(id) => {
                 let run = machine.run;
                 let found = machine.ops.iter_mut().find(|(_, op)| op.run == run && op.id == id);
@@ -118,6 +110,16 @@ impl World {
             | Output::InstallVersion { .. }
             | Output::FromPeer { .. }
             | Output::RunChecks { .. } => {}
+        }
+    }
+
+    fn start_op_with_mutants(&mut self, node: usize, request: &OpRequest) {
+        self.start_op(node, request);
+        if self.site.mutant == Some(Mutant::StartsOutOfOrder) && request.action == OpAction::Start {
+            self.start_next(node, request);
+        }
+        if self.site.mutant == Some(Mutant::StartsTwice) && request.action == OpAction::Start {
+            self.start_op(node, request);
         }
     }
 

@@ -19,7 +19,7 @@ pub struct ConfigVersion {
     pub node: NodeName,
     /// When it was applied, in milliseconds since 1970.
     pub wall_ms: u64,
-    /// What has changed, in one line.
+    /// A one-line summary of the change.
     pub comment: String,
 }
 

@@ -21,13 +21,24 @@ fn start(cluster: &Cluster, name: &str) {
 /// Starts keepalived with an advert every `interval` seconds. The `extra` addresses move with the first one, but are not listed in
 /// adverts, which have room for only a few.
 pub fn start_with(cluster: &Cluster, name: &str, interval: &str, extra: &[String]) {
-    let priority = if name == "a" { 200 } else { 100 };
     let extra: String = extra.iter().map(|address| format!("    {address} dev eth0\n")).collect();
     let excluded = if extra.is_empty() { extra } else { format!("  virtual_ipaddress_excluded {{\n{extra}  }}\n") };
+    launch(cluster, name, interval, "", &excluded);
+}
+
+/// Starts keepalived with an advert every 200 ms, and a script that is tracked every second with `fall 2`.
+pub fn start_tracking(cluster: &Cluster, name: &str, script: &str) {
+    let definition = format!("vrrp_script well {{\n  script \"{script}\"\n  user root\n  interval 1\n  fall 2\n}}\n");
+    launch(cluster, name, "0.2", &definition, "  track_script {\n    well\n  }\n");
+}
+
+/// `definitions` precede the instance, and `settings` are part of it.
+fn launch(cluster: &Cluster, name: &str, interval: &str, definitions: &str, settings: &str) {
+    let priority = if name == "a" { 200 } else { 100 };
     let configuration = format!(
-        "global_defs {{\n  vrrp_version 3\n  vrrp_rt_priority 50\n}}\nvrrp_instance web {{\n  state BACKUP\n  interface eth0\n  \
+        "global_defs {{\n  vrrp_version 3\n  vrrp_rt_priority 50\n}}\n{definitions}vrrp_instance web {{\n  state BACKUP\n  interface eth0\n  \
          virtual_router_id 50\n  priority {priority}\n  advert_int {interval}\n  virtual_ipaddress {{\n    10.77.0.50/24 dev eth0\n  \
-         }}\n{excluded}}}\n"
+         }}\n{settings}}}\n"
     );
     let room = cluster.lab.room(name);
     std::fs::write(room.join("keepalived.conf"), configuration).unwrap();

@@ -62,9 +62,12 @@ fn all_are_executable_and_the_functions_are_not() {
         "Filesystem",
         "IPaddr",
         "IPaddr2",
+        "IProute",
+        "IPrule",
         "IPsrcaddr",
         "MailTo",
         "SendArp",
+        "VirtualMAC",
         "portblock",
         "sample",
         "shellfuncs",
@@ -313,4 +316,20 @@ impl Drop for Listener {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn routes_rules_and_a_virtual_mac_leave_nothing_behind() {
+    in_own_network(async {
+        let site = Site::new();
+        assert!(shell("ip addr add 10.77.0.1/24 dev v0 && ip route add default via 10.77.0.254"));
+        let state = || says("ip -4 route show table all; ip rule; ip -o link show type macvlan");
+        let before = state();
+        goes_round(&site, "IProute", &["default", "via", "10.77.0.9"]).await;
+        goes_round(&site, "IProute", &["192.0.2.0/24", "via", "10.77.0.9", "table", "7"]).await;
+        goes_round(&site, "IPrule", &["from", "192.0.2.7", "table", "7"]).await;
+        goes_round(&site, "VirtualMAC", &["vmac5", "v0", "00:00:5E:00:01:05"]).await;
+        assert_eq!(state(), before);
+    });
 }

@@ -11,6 +11,7 @@ mod maintenance;
 mod members;
 mod migration;
 mod overrides;
+mod placements;
 mod random;
 mod rules;
 mod versions;

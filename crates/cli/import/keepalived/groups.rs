@@ -10,7 +10,7 @@ use std::net::IpAddr;
 /// The priority of an address owner, which always preempts and ignores weights.
 const OWNER: u8 = 255;
 
-/// What moves together: a sync group, or an instance that is in none.
+/// A unit of failover: a sync group, or an instance that is in none.
 pub(super) struct Group<'a> {
     pub(super) item: &'a Item,
     /// The router ids, with `true` for IPv6. They identify the group on the other nodes.

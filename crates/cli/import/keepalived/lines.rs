@@ -18,7 +18,7 @@ pub(super) struct Member<'a> {
     pub(super) is_assumed: bool,
 }
 
-/// What the lines need beside haresources.
+/// The files and settings that accompany haresources.
 #[derive(Default)]
 pub(super) struct Extras {
     pub(super) scripts: Vec<OutputFile>,

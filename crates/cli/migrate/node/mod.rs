@@ -21,7 +21,7 @@ type Outcome<T = ()> = Result<T, String>;
 /// How long a new helper waits for the one of an interrupted command to finish its fallback.
 const LOCK_WITHIN: Duration = Duration::from_secs(120);
 
-/// What the helper does if the next step does not come in time.
+/// The helper's action if the next step does not come in time.
 enum Fallback {
     /// Continues these frozen processes.
     Continue(Vec<i32>),

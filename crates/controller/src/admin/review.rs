@@ -7,7 +7,7 @@ use hearth_config::Config;
 use hearth_types::{GroupId, GroupSpec, ResourceId, ResourceModel, ResourceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What loading a configuration would mean for the cluster's resources.
+/// The effects of loading a configuration on the cluster's resources.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Review {
     /// How its resources differ from those that the cluster runs, one line each.

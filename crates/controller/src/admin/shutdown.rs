@@ -122,7 +122,8 @@ pub(crate) fn end_shutdown(
 ) {
     let empty = !resources.executor().holds_anything();
     let is_needed = shutdown.together.as_ref().is_some_and(|together| is_needed(cluster, together));
-    if empty && !shutdown.finished && !is_needed && !(leaving.is_missed && leaving.has_successor) {
+    let awaits_successor = leaving.is_missed && leaving.has_successor;
+    if empty && !shutdown.finished && !is_needed && !awaits_successor {
         shutdown.finished = true;
         fx.beat_now = true;
         if cluster.ledger().is_sole() && cluster.peer().is_some() {

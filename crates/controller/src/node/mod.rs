@@ -217,22 +217,14 @@ impl Node {
                 self.take_request(now, token, request, by);
             }
             Input::PeerAddress { node, address } => self.cluster.take_peer_address(node, address),
-            Input::RequestEnded { token } => {
-                self.requests.forget(token);
-                self.fencing.forget_fence_request(token);
-                self.fx.alerts.forget_request(token);
-            }
+            Input::RequestEnded { token } => self.forget_request(token),
             Input::Reconfigured(config) => self.reconfigure(now, *config, Precedence::UnlessOutdated),
             Input::Installed { config, precedence } => self.reconfigure(now, *config, precedence),
             Input::NotInstalled { number, reason } => report_failure(&self.cluster, &mut self.fx, now, number, &reason),
             Input::ToPeer { node, payload } => {
                 self.agreement.send_to(&self.cluster, &node, &PeerMessage::Encrypted(payload));
             }
-            Input::CheckResult { name, result } => {
-                if let Some(text) = self.resources.on_check_result(&mut self.fx, now, &name, result) {
-                    alert_program(&mut self.fx, &self.cluster, now, (&name, OpAction::Monitor), &text);
-                }
-            }
+            Input::CheckResult { name, result } => self.handle_check_result(now, &name, result),
             Input::HookFailed { program, text } => {
                 report_hook_failure(&mut self.fx, &self.cluster, now, &program, text)
             }
@@ -247,6 +239,18 @@ impl Node {
             }
             Input::Rhythm { at } => self.cluster.schedule_keepalive(self.cluster.next_keepalive_at().min(at)),
             Input::Shutdown { by } => self.cluster.begin_shutdown(&mut self.fx, now, by, None),
+        }
+    }
+
+    fn forget_request(&mut self, token: u64) {
+        self.requests.forget(token);
+        self.fencing.forget_fence_request(token);
+        self.fx.alerts.forget_request(token);
+    }
+
+    fn handle_check_result(&mut self, now: Timestamp, name: &str, result: Result<(), String>) {
+        if let Some(text) = self.resources.on_check_result(&mut self.fx, now, name, result) {
+            alert_program(&mut self.fx, &self.cluster, now, (name, OpAction::Monitor), &text);
         }
     }
 

@@ -258,7 +258,13 @@ impl View<'_> {
         let of_node = silent.map(|node| self.fx.events.select(Some(node.as_str()), None)).unwrap_or_default();
         let death = of_node.iter().rfind(|event| event.name == "node-died");
         let latest = latest_event(&history, &subjects, death).map(Into::into);
-        Why { subject: name.to_owned(), latest, answer, nodes, history: history.iter().map(Into::into).collect() }
+        Why {
+            subject: name.to_owned(),
+            latest: latest.map(Box::new),
+            answer,
+            nodes,
+            history: history.iter().map(Into::into).collect(),
+        }
     }
 }
 

@@ -16,11 +16,11 @@ const FIRST_PRIORITY: usize = 100;
 pub enum HookState {
     /// The whole group is running here.
     Master,
-    /// Nothing of it is running here, and this node could run it.
+    /// No member is running here, and this node could run it.
     Backup,
-    /// Nothing of it is running here, and a required check fails or a link is missing.
+    /// No member is running here, and a required check fails or a link is missing.
     Fault,
-    /// Nothing of it is running here, and the daemon is shutting down.
+    /// No member is running here, and the daemon is shutting down.
     Stop,
 }
 

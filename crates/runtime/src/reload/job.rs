@@ -4,7 +4,7 @@ use hearth_config::ListChange;
 use hearth_control::{ConfigFiles, FileCheck, KeyStep};
 use hearth_controller::{Precedence, Review};
 
-/// What is changed in the files before they are parsed.
+/// The edit that is applied to the files before they are parsed.
 #[derive(Clone, Debug)]
 pub(crate) enum Edit {
     /// The list of nodes in ha.cf.

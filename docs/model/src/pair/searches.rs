@@ -58,7 +58,8 @@ fn disk(protection: Protection, resource: Resource) -> World {
 /// Daemons that pause exactly while a flapping uplink works never hear each other, and both reach the ping nodes. That is a
 /// split, so pauses and network faults are searched separately.
 fn ping(faults: &[Fault]) -> World {
-    let mut world = one_owner(Protection::Ping, Resource::Address, &[Fault::RestoredAloneState, Fault::ConfirmOffLastOwner]);
+    let mut world =
+        one_owner(Protection::Ping, Resource::Address, &[Fault::RestoredAloneState, Fault::ConfirmOffLastOwner]);
     world.faults.retain(|fault| ![Fault::Freeze, Fault::CarrierLoss].contains(fault));
     world.faults.extend(faults);
     World { name: format!("{}, {faults:?}", world.name), ..world }

@@ -41,7 +41,7 @@ pub enum Network {
     DeadUplink(usize),
 }
 
-/// What a daemon knows. It is lost when the daemon ends.
+/// The memory of a daemon. It is lost when the daemon ends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Daemon {
     /// The peer or a permit has confirmed the saved state.

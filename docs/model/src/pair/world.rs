@@ -7,7 +7,7 @@ pub const DEADTIME: u8 = 3;
 /// The time from the last pet of a watchdog to the reset, in ticks.
 pub const WATCHDOG: u8 = 2;
 
-/// What ha.cf configures.
+/// The settings of ha.cf.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protection {
     Fencing,
@@ -28,7 +28,7 @@ pub enum Resource {
     FileSystem,
 }
 
-/// What a search checks.
+/// The property that a search checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
     /// The resource is never in use on both nodes. Fence commands are given and carried out at any time here.

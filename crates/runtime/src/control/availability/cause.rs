@@ -24,7 +24,7 @@ enum Kind {
     Unknown,
 }
 
-/// What is known about the last outage of a group, apart from the text of its cause.
+/// The facts about the last outage of a group, apart from the text of its cause.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Diagnosis {
     /// The node on which the group was running; `None` if this daemon did not see that.

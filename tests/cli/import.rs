@@ -1,0 +1,82 @@
+//! `hearth import`: the files that it writes, and what it refuses.
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+
+const INSTANCE: &str = "vrrp_script proxy {\n script \"killall -0 haproxy\"\n interval 2\n fall 3\n}\n\
+    vrrp_instance web {\n interface eth0\n virtual_router_id 7\n priority PRIORITY\n preempt_delay 30\n\
+    virtual_ipaddress {\n 192.0.2.50/24\n }\n track_script {\n proxy\n }\n}\n";
+const COROSYNC: &str = "totem {\n cluster_name: shop\n token: 5000\n}\nnodelist {\n node {\n name: db1\n \
+    ring0_addr: 192.0.2.1\n }\n node {\n name: db2\n ring0_addr: 192.0.2.2\n }\n}\nquorum {\n two_node: 1\n}\n";
+
+/// Writes the files, runs `hearth import` in their directory, and returns its exit code and all output.
+fn import(directory: &Path, files: &[(&str, &str)], words: &[&str]) -> (Option<i32>, String) {
+    for (name, text) in files {
+        std::fs::write(directory.join(name), text).unwrap();
+    }
+    let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
+    let output = command.current_dir(directory).arg("import").args(words).args(["--output", "new"]).output().unwrap();
+    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+fn keepalived(directory: &Path, first: &str) -> (Option<i32>, String) {
+    let (first, second) = (first.replace("PRIORITY", "90"), INSTANCE.replace("PRIORITY", "110"));
+    import(directory, &[("1.conf", &first), ("2.conf", &second)], &["keepalived", "lb1=1.conf", "lb2=2.conf"])
+}
+
+fn written(directory: &Path, name: &str) -> String {
+    std::fs::read_to_string(directory.join("new").join(name)).unwrap()
+}
+
+#[test]
+fn priorities_checks_and_the_preempt_delay_are_translated_however_the_file_was_saved() {
+    for text in [INSTANCE.to_owned(), format!("\u{feff}{}", INSTANCE.replace('\n', "\r\n"))] {
+        let directory = tempfile::tempdir().unwrap();
+        let (code, output) = keepalived(directory.path(), &text);
+        assert_eq!(code, Some(0), "{output}");
+        let (ha_cf, haresources) = (written(directory.path(), "ha.cf"), written(directory.path(), "haresources"));
+        assert!(haresources.contains("lb2,lb1 name::web 192.0.2.50/24/eth0 needs::process:haproxy"), "{haresources}");
+        for line in ["auto_failback on 30", "monitor 2 needs::process:haproxy", "fall 3 needs::process:haproxy"] {
+            assert!(ha_cf.lines().any(|it| it == line), "`{line}` is missing in {ha_cf}");
+        }
+        let key = std::fs::metadata(directory.path().join("new/authkeys")).unwrap();
+        assert_eq!(key.permissions().mode() & 0o777, 0o600);
+    }
+}
+
+#[test]
+fn an_unsupported_statement_is_refused_with_its_line_and_nothing_is_written() {
+    let directory = tempfile::tempdir().unwrap();
+    let (code, output) = keepalived(directory.path(), &format!("\nbfd_instance link {{\n}}\n{INSTANCE}"));
+    assert!(code == Some(6) && output.contains("1.conf:2") && output.contains("BFD"), "{code:?}: {output}");
+    assert!(!directory.path().join("new/ha.cf").exists());
+}
+
+#[test]
+fn an_existing_file_is_never_overwritten() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::create_dir(directory.path().join("new")).unwrap();
+    std::fs::write(directory.path().join("new/haresources"), "mine").unwrap();
+    let (code, output) = keepalived(directory.path(), INSTANCE);
+    assert!(code != Some(0) && output.contains("haresources"), "{output}");
+    assert_eq!(written(directory.path(), "haresources"), "mine");
+}
+
+#[test]
+fn corosync_becomes_ha_cf_and_sbd_points_to_the_shared_disk() {
+    let pacemaker = |directory: &Path, cib: &str| {
+        import(directory, &[("corosync.conf", COROSYNC), ("cib", cib)], &["pacemaker", "corosync.conf", "cib"])
+    };
+    let directory = tempfile::tempdir().unwrap();
+    let (code, output) = pacemaker(directory.path(), "primitive sbd stonith:fence_sbd\n");
+    assert!(code == Some(6) && output.contains("hearth-shared-disk(7)"), "{code:?}: {output}");
+
+    let (code, output) = pacemaker(directory.path(), "primitive shop Dummy\n");
+    assert_eq!(code, Some(0), "{output}");
+    let ha_cf = written(directory.path(), "ha.cf");
+    for part in ["cluster shop\n", "node db1 db2\n", " 192.0.2.2\n", "deadtime 5000ms\n"] {
+        assert!(ha_cf.contains(part), "`{part}` is missing in {ha_cf}");
+    }
+    assert!(written(directory.path(), "resources.crm").contains("primitive shop"));
+}
