@@ -76,7 +76,7 @@ fn planned_work_raises_no_alert() {
     pair.metrics("web2", &no_failover);
     pair.cluster.order("web2", &["stop"]).unwrap();
     expect_alerts(&pair, &NODES.map(|node| (node, "hearth_stopped 1")), &[]);
-    // A daemon that is started and fails is no longer stopped on purpose.
+    // Starting the daemon clears the planned stop, so a failure must alert.
     pair.run("web1", &["rm", "/mnt/ha.d/authkeys"]);
     pair.cluster.start("web1").unwrap();
     expect_alerts(&pair, &[("web1", "hearth_stopped 0")], &["HearthDaemonDown"]);

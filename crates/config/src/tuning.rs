@@ -156,7 +156,7 @@ impl Tuning {
 }
 
 /// `wire_check no RESOURCE` of ha.cf, applied to what haresources says.
-/// `text` is that file: a resource that stands in it and was refused needs no second complaint.
+/// `text` is that file: a resource that is in it and was refused needs no second diagnostic.
 pub(crate) fn unchecked(
     groups: &mut [GroupSpec],
     names: &[(String, bool, Range<usize>)],

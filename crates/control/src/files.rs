@@ -106,7 +106,7 @@ pub enum FileResult {
     Fetched {
         /// The files.
         files: ConfigFiles,
-        /// The files that the node is running, if they have been changed in another way since it installed that version.
+        /// The files that the node is running, if they have been edited separately since it installed that version.
         newer: Option<ConfigFiles>,
     },
     /// The files that the node is running.

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Something to be done. The order of a list is meaning: whatever stands behind a [`Output::Persist`] waits until it is
+/// An action for the driver. The order matters: every output that follows an [`Output::Persist`] waits until it is
 /// durable, except heartbeats and gate ticks (R-LEDGER-3).
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Output {
@@ -26,7 +26,7 @@ pub enum Output {
         link: LinkId,
         /// In which wire version (R-WIRE-6).
         version: u8,
-        /// What.
+        /// The message.
         message: Message,
     },
     /// Run an operation.
@@ -41,7 +41,7 @@ pub enum Output {
         device: Box<FenceDevice>,
         /// Which machine.
         node: NodeName,
-        /// What.
+        /// The fence action.
         task: FenceTask,
         /// How long it may take.
         timeout: Duration,
@@ -52,7 +52,7 @@ pub enum Output {
     Alert {
         /// Number of the run.
         id: AlertId,
-        /// What it is told.
+        /// The alert to deliver.
         alert: Box<Alert>,
         /// The script.
         program: String,
@@ -96,12 +96,12 @@ pub enum Output {
     /// Look at this machine's slot on a shared disk, again and again, and state this there before each look; none: there
     /// is none any more.
     Slot {
-        /// What and where.
+        /// The operation and its disk.
         order: Option<crate::lease::fence_slot::SlotOrder>,
     },
     /// Ask the disk of the tiebreaker for that, at once and then again and again; none: there is none any more.
     Tiebreaker {
-        /// What and where.
+        /// The operation and its disk.
         order: Option<crate::lease::disk_claim::TiebreakerOrder>,
     },
     /// Close the watchdog, so that it resets nothing any more.
@@ -109,7 +109,7 @@ pub enum Output {
     /// Reset this machine at once, without a word to anything that runs on it: what it holds may run elsewhere (R-LEASE-6).
     /// Overtakes Persist; if it fails, `SelfFenceSeen` comes.
     ResetSelf {
-        /// What did not stop.
+        /// A description of the resources that did not stop.
         what: String,
     },
     /// The complete set of addresses that the gate must hold from now on (made when the record names them), and all
@@ -160,7 +160,7 @@ pub enum Output {
     ChangeList {
         /// Its number.
         id: u64,
-        /// What.
+        /// The change of the node list.
         change: hearth_config::ListChange,
         /// To do it.
         commit: bool,

@@ -22,7 +22,7 @@ pub(super) struct Member<'a> {
 #[derive(Default)]
 pub(super) struct Extras {
     pub(super) scripts: Vec<OutputFile>,
-    /// The settings of each check, by its word.
+    /// The settings of each check, by its name in haresources.
     pub(super) settings: BTreeMap<String, Vec<String>>,
 }
 

@@ -54,7 +54,7 @@ pub(super) fn translate(instance: &Item, interface: &str, router_id: u8) -> Reso
     resources
 }
 
-/// Returns an address with its interface and its word.
+/// Returns an address with its interface and its haresources form.
 fn address(entry: &Item, default_device: &str) -> Result<(IpAddr, String, String), String> {
     let (ip, prefix) =
         entry.keyword().split_once('/').map_or((entry.keyword(), None), |(ip, prefix)| (ip, Some(prefix)));

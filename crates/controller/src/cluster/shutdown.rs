@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The progress of a shutdown of all nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Together {
-    /// The daemons that are to stop too. One that is started again meanwhile keeps running.
+    /// The daemons that should also stop. One that is started again meanwhile keeps running.
     pub runs: BTreeMap<NodeName, Incarnation>,
     /// Those that have reported that all their resources are stopped.
     pub idle: BTreeSet<NodeName>,
