@@ -10,8 +10,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{LazyLock, Mutex, PoisonError};
 
-/// Memory of a guest.
-const MEMORY: &str = "288M";
+/// Memory of a guest in MiB, without what its initrd needs.
+const BASE_MEMORY: u64 = 128;
 /// `panic=0`: a kernel that crashed stays so until its watchdog resets the machine. `no_timer_check`: an emulated processor
 /// that gets no time for a moment is no reason to doubt the timer, and to hang for ever.
 const BOOT: &str = "console=ttyS0 quiet panic=0 no_timer_check random.trust_cpu=on";
@@ -108,14 +108,22 @@ pub fn start(who: Who, parts: &Parts) -> io::Result<(Child, Ends)> {
     Ok((child, Ends { qmp, orders, tell, write, holds, power, line, cards: [first, second] }))
 }
 
+/// Returns the argument of `-m` for a guest that runs from `initrd`.
+///
+/// The kernel holds the archive while it unpacks it into a tmpfs, which may fill half of the remaining memory.
+fn memory_for(initrd: &Path) -> String {
+    let size = initrd.metadata().map_or(0, |file| file.len().div_ceil(1 << 20));
+    format!("{}M", BASE_MEMORY + 3 * size)
+}
+
 fn command(who: Who, parts: &Parts) -> Command {
     let mut command = Command::new("qemu-system-x86_64");
     command.stdin(Stdio::null()).stdout(Stdio::null());
     let (cpus, memory, init) = match &parts.debian {
-        Some(debian) => (debian.cpus, debian.memory, "/etc/boot"),
-        None => ("1", MEMORY, "/init"),
+        Some(debian) => (debian.cpus, debian.memory.to_owned(), "/etc/boot"),
+        None => ("1", memory_for(&parts.initrd), "/init"),
     };
-    command.args(["-nodefaults", "-no-user-config", "-display", "none", "-smp", cpus, "-m", memory]);
+    command.args(["-nodefaults", "-no-user-config", "-display", "none", "-smp", cpus, "-m", &memory]);
     command.args(accelerator());
     command.arg("-kernel").arg(&parts.kernel).arg("-initrd").arg(&parts.initrd);
     command.args(["-append", &format!("{BOOT} {CHEAP} rdinit={init}")]);
