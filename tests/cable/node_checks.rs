@@ -91,6 +91,23 @@ fn a_restarted_daemon_moves_nothing_and_calls_no_hook() {
     await_calls(&bench, "b", "BACKUP MASTER");
 }
 
+/// Harm: the node whose check returns first gets the group, and keeps it without `auto_failback`.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_first_start_waits_for_the_checks_of_all_nodes() {
+    for kind in ["needs", "prefers"] {
+        let bench = cold(&format!("10.77.0.50/24/eth0 {kind}::/mnt/ha.d/slow"), "");
+        for (node, seconds) in [("a", "0.7"), ("b", "0")] {
+            let script = format!("printf '#!/bin/sh\\nsleep {seconds}\\n' >/mnt/ha.d/slow; chmod +x /mnt/ha.d/slow");
+            sh(&bench, node, &script);
+        }
+        let began = now();
+        ["a", "b"].iter().for_each(|node| bench.cluster.start(node).unwrap());
+        bench.settled("a");
+        assert_eq!(bench.sample(began, now()).owners.order(), ["a"]);
+    }
+}
+
 /// Harm: the address waits for the next interval although the process has exited.
 #[test]
 #[ignore = "needs root: ./run test"]

@@ -20,7 +20,7 @@ use hearth_cib::{Entry, MemberState, Record};
 use hearth_graph::Management;
 use hearth_types::{Admission, GroupId, GroupSpec, NodeName, ResourceId};
 
-use crate::verdict::General;
+use crate::verdict::{General, check_results};
 use crate::wanted::{Demand, Targets, demands, missing, targets};
 use crate::{Alive, Alternative, Cause, Placement, Plan, Planned};
 use preferences::Candidate;
@@ -209,8 +209,10 @@ impl<'a> Planner<'a> {
         self.give_to_nobody(group, node, why)
     }
 
-    /// R-TAKE-4: before a group is placed for the first time everybody who is there says what runs. Later the flags know,
-    /// except of a node that has never said anything: what was found of the group elsewhere says nothing of what runs there.
+    /// Returns a node whose report the group must wait for (R-TAKE-4).
+    ///
+    /// Before a group is first placed, every online node reports what is running there, and the results of the group's
+    /// checks. Otherwise the node that reports first would get it. Later only a node that has never reported is waited for.
     fn unheard(&self, group: &GroupSpec) -> Option<NodeName> {
         let said = |id: &ResourceId| self.record.states.range(|(known, _)| known.cmp(id)).next().is_some();
         let is_known =
@@ -218,10 +220,17 @@ impl<'a> Planner<'a> {
         let silent_or_leaving = |name: &NodeName| !self.view.alive.contains(name) || self.view.leaving.contains(name);
         let unheard = self.record.nodes.iter().find(|(name, node)| {
             let is_new = node.admission == Admission::default().next();
-            let owes = node.member == MemberState::Admitted && !node.probed && (is_new || !is_known);
-            owes && !silent_or_leaving(name)
+            let is_awaited = node.member == MemberState::Admitted && (is_new || !is_known) && !silent_or_leaving(name);
+            is_awaited && (!node.probed || self.lacks_check_result(group, name))
         });
         unheard.map(|(name, _)| name.clone()).or_else(|| self.may_tell(group))
+    }
+
+    /// Returns true if a node could run the group, but has not yet reported one of the group's checks.
+    fn lacks_check_result(&self, group: &GroupSpec, node: &NodeName) -> bool {
+        let results = |is_required| check_results(&self.record, self.view, (group, node), is_required);
+        results(true).chain(results(false)).any(|(_, result)| result.is_none())
+            && General::of(&self.record, self.view, node).lets_run()
     }
 
     fn reason_of(&self, group: &GroupSpec) -> String {

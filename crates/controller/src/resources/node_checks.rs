@@ -77,7 +77,9 @@ impl Resources {
         if graph.checks().is_empty() && graph.failback_delay().is_none() && checks.is_empty() {
             return;
         }
-        let runs_checks = !cluster.config().resources.is_witness(cluster.local());
+        // The planner waits for the results of every node that the cluster state does not list as a witness.
+        let is_witness = cluster.record().map(|record| record.model.is_witness(cluster.local()));
+        let runs_checks = !is_witness.unwrap_or_else(|| cluster.config().resources.is_witness(cluster.local()));
         let wanted = graph.checks().values().flatten().filter(|_| runs_checks);
         let wanted: BTreeMap<String, Schedule> = wanted.map(|it| (it.attribute.clone(), it.schedule)).collect();
         if wanted != checks.running {
