@@ -5,6 +5,7 @@ mod cluster;
 mod table;
 
 mod attributes;
+mod details;
 mod graph;
 mod leases;
 mod maintenance;

@@ -132,3 +132,15 @@ fn only_what_runs_alone_and_well_moves_so() {
     it.ok(Cluster::unassign(VM));
     assert_eq!(stage(&it), Some(Stage::Ending));
 }
+
+#[test]
+fn a_failure_and_a_refusal_name_the_side_of_the_migration() {
+    for (node, action) in [("a", OpAction::MigrateTo), ("b", OpAction::MigrateFrom)] {
+        let mut it = running();
+        it.ok(migrate("b"));
+        let refusal = it.0.check_exclusive(it.0.model.group(&VM.into()).unwrap(), &"b".into());
+        assert_eq!(refusal, Err(Rejection::MayBeActive { resource: VM.into(), node: "a".into() }));
+        it.says(node, VM, not_migrated());
+        assert_eq!(it.0.failure_count(&VM.into(), &node.into(), action), 1);
+    }
+}
