@@ -7,8 +7,9 @@ use crate::requests::{Goal, Pending, is_applied};
 use hearth_cib::{Failure, Record, RequestId, ResourceState};
 use hearth_control::Reply;
 use hearth_scheduler::Alive;
-use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId, Timestamp};
+use hearth_types::{GroupId, GroupSpec, Index, NodeName, OpAction, ResourceId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 #[derive(Clone, Debug)]
 enum GroupOutcome {
@@ -25,7 +26,12 @@ pub(crate) struct Outcomes {
     groups: Vec<(GroupId, GroupOutcome)>,
     moving: BTreeSet<usize>,
     given: BTreeSet<usize>,
+    /// The last entry of the cluster state, and when to look for a move that is stuck at it. `None` once that is done.
+    stall_check: Option<(Index, Option<Timestamp>)>,
 }
+
+/// How long the cluster state must be unchanged before a move is examined with the planner.
+const STALL_AFTER: Duration = Duration::from_secs(1);
 
 impl Outcomes {
     /// Looks at these groups, of which `look` says what has become.
@@ -60,6 +66,31 @@ impl Outcomes {
             (group, GroupOutcome::Given(reason)) => Some((group, reason)),
             _ => None,
         }
+    }
+
+    /// Returns true once for each cluster state that has lasted for [`STALL_AFTER`].
+    fn is_stall_check_due(&mut self, record: &Record, now: Timestamp) -> bool {
+        let known = self.stall_check.filter(|(index, _)| *index == record.applied);
+        let due_at = known.map_or(Some(now + STALL_AFTER), |(_, at)| at);
+        let is_due = due_at.is_some_and(|at| now >= at);
+        self.stall_check = Some((record.applied, due_at.filter(|_| !is_due)));
+        is_due
+    }
+
+    /// Returns the failure of a move that no node can carry out, for example because its target was lost meanwhile.
+    fn stalled(&self, record: &Record, goal: &Goal, alive: &Alive) -> Option<Reply> {
+        let plan = Some(hearth_scheduler::plan(record, alive)).filter(|plan| plan.actions.is_empty())?;
+        self.moving.iter().find_map(|at| {
+            let (group, _) = self.groups.get(*at)?;
+            let (placement, spec) = (plan.placements.get(record.model.position(group)?)?, record.model.group(group));
+            let node = placement.node.as_ref().filter(|node| !goal.is_met_by(node, spec))?;
+            let mut targets = placement.alternatives.iter().filter(|it| goal.is_met_by(&it.node, spec));
+            let obstacles: Vec<String> = targets.clone().map(|it| format!("{} {}", it.node, it.against)).collect();
+            (!targets.any(|it| it.could_run)).then(|| Reply::Failed {
+                reason: format!("{group} was not moved and stays on {node}: {}", obstacles.join("; ")),
+                help: Some(format!("it will move when a node can run it; `hearth clear {group}` cancels the move")),
+            })
+        })
     }
 
     /// Where all of them run; none: not all do yet.
@@ -124,6 +155,9 @@ pub(crate) fn outcome(
     if let Some((group, reason)) = outcomes.given_up() {
         let text = format!("{group} was not moved: {reason}");
         return Some(Reply::Failed { reason: text, help: Some(format!("see `hearth why {group}`")) });
+    }
+    if !outcomes.moving.is_empty() && outcomes.is_stall_check_due(record, now) {
+        return outcomes.stalled(record, goal, &alive());
     }
     let text = format!("{}.", where_they_run(outcomes.all_met()?));
     Some(Reply::Done { text, took_ms, notes: Vec::new() })
