@@ -116,6 +116,9 @@ impl EpochState {
         if self.awaits_word(cluster, now) {
             return;
         }
+        if cluster.ledger().is_sole() && !self.joins.is_empty() && lease.would_lapse_in_pair(cluster, now) {
+            return;
+        }
         // One change of voters at a time, and a proof under way goes first (R-LEDGER-2, R-LEASE-12).
         let changing =
             || cluster.ledger().has_undecided() || !cluster.ledger().accepted_end().is_empty() || is_proving(cluster);

@@ -296,6 +296,18 @@ impl Lease {
         }
     }
 
+    /// Returns true if this sole voter would lose its lease, and stop its resources, by admitting a second voter now.
+    ///
+    /// After a pause or a restart the tiebreaker has not answered yet. Waiting for it ends after `deadtime`.
+    pub(crate) fn would_lapse_in_pair(&self, cluster: &Cluster, now: Timestamp) -> bool {
+        let timing = cluster.config().cluster.timing;
+        let term = || {
+            let alone = self.lease_inputs(cluster, now, false, cluster.ledger().record());
+            rules::lease_term(&LeaseInputs { voters: Some(2), ..alone })
+        };
+        self.holding && now.since(self.news_at) < timing.deadtime && !term().holds(now + timing.lease() / 4)
+    }
+
     /// What the table is asked with, by that record.
     fn lease_inputs(&self, cluster: &Cluster, now: Timestamp, isolated: bool, record: Option<&Record>) -> LeaseInputs {
         let timing = cluster.config().cluster.timing;
@@ -311,7 +323,8 @@ impl Lease {
             superseded: self.disk_claim.is_claimed_by_other(cluster),
             vouched_at: peer.as_ref().and_then(|peer| cluster.members().vouched_at(peer)),
             favoured_until: self.favoured_until(cluster),
-            inherited_until: self.inherited_until.filter(|_| !self.confirmed || leases),
+            // The previous daemon's lease bridges the time until the first acknowledgement of this one's heartbeats.
+            inherited_until: self.inherited_until.filter(|_| !self.confirmed || !cluster.ledger().is_sole()),
             leased_until: if leases { cluster.leased_until(now) } else { None },
             lost: record
                 .and_then(|record| record.nodes.get(cluster.local()))

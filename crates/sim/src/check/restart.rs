@@ -50,6 +50,10 @@ impl Checker for Restart {
                     self.disturbed_at.extend(site.nodes().map(|node| (node, site.now)));
                 }
                 self.sample(site);
+                // An act is seen before it takes effect, and a frozen node has no deadline at which to notice it later.
+                if let Act::Freeze(node) | Act::Pause(node) = act {
+                    self.unrenewed_since.entry(*node).or_insert(site.now);
+                }
             }
             Seen::Deadline { .. } if site.now >= self.next_at => self.sample(site),
             Seen::OpStarted { node, action: OpAction::Stop, spec } if site.machines[*node].kernel.runs(&spec.id) => {
@@ -82,12 +86,13 @@ impl Restart {
         let is_degraded = site.network.quality.iter().any(|quality| *quality != Quality::GOOD);
         let is_unsettled = is_degraded || !self.clones.is_empty() || excuse.addresses || excuse.believes_lies();
         for node in site.nodes() {
-            if site.machines[node].awake() && (site.is_pair() || has_majority(site, node)) {
-                self.unrenewed_since.remove(&node);
-            } else {
-                self.unrenewed_since.entry(node).or_insert(site.now);
-            }
-            let has_expired = self.unrenewed_since.get(&node).is_some_and(|since| site.now.since(*since) > BRIDGED);
+            let is_renewed = site.machines[node].awake() && (site.is_pair() || has_majority(site, node));
+            // A gap is also measured when it ends, because nothing is sampled while all nodes are frozen.
+            let since = match is_renewed {
+                true => self.unrenewed_since.remove(&node).filter(|_| !is_sole_voter(site, node)),
+                false => Some(*self.unrenewed_since.entry(node).or_insert(site.now)),
+            };
+            let has_expired = since.is_some_and(|since| site.now.since(since) > BRIDGED);
             if is_unsettled || has_expired || !is_healthy(site, node) {
                 self.disturbed_at.insert(node, site.now);
             }
@@ -130,6 +135,12 @@ fn is_healthy(site: &Site, node: usize) -> bool {
     // In a split, this node may be on the side that must give way.
     let mut peers = site.nodes().filter(|peer| *peer != node && site.machines[*peer].awake());
     is_fit(site, node) && agents && paths && peers.all(|peer| site.together(node, peer))
+}
+
+/// Returns true if the node is the only voter, and so has no lease that could expire.
+fn is_sole_voter(site: &Site, node: usize) -> bool {
+    let record = site.machines[node].controller.as_ref().and_then(|controller| controller.record());
+    record.is_some_and(|record| record.voters.len() == 1)
 }
 
 fn has_majority(site: &Site, node: usize) -> bool {

@@ -74,3 +74,14 @@ fn an_address_is_not_started_beside_a_machine_that_never_said_what_runs_there() 
          run 100000us",
     );
 }
+
+#[test]
+fn a_sole_owner_that_was_frozen_restarts_nothing_when_its_peer_joins() {
+    must_be_well(
+        true,
+        "start a
+         run 1007491us
+         freeze a
+         run 2299869us",
+    );
+}

@@ -367,3 +367,27 @@ fn a_disk_that_hung_for_long_sends_every_repetition_at_once() {
          run 502144us",
     );
 }
+
+#[test]
+fn a_move_is_answered_when_its_only_target_is_lost() {
+    must_be_well(
+        7_019_520,
+        "start a
+         start b
+         run 86900us
+         standby b",
+    );
+}
+
+#[test]
+fn both_daemons_restart_at_once_without_restarting_a_service() {
+    must_be_well(
+        7_008_241,
+        "start a
+         run 157us
+         start b
+         run 3881044us
+         kill a
+         kill b",
+    );
+}
