@@ -11,9 +11,10 @@ use crate::cancel::Cancel;
 use crate::process::census::{self, Stat};
 use crate::process::{Ending, Finished};
 use hearth_types::OpRequest;
+use hearth_types::output::reason_line;
 use nix::sys::signal::Signal;
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Number of steps for which the relations that propagate a stop are followed.
 const DEPTH: usize = 4;
@@ -54,6 +55,15 @@ impl Service {
 
     pub(super) async fn unit(&self) -> io::Result<Unit> {
         self.control.show_one(&self.name).await
+    }
+
+    /// Returns the line that best explains a failed start, from what the unit's processes have logged since `began`.
+    pub(super) async fn logged_reason(&self, began: SystemTime) -> Option<String> {
+        let unit = format!("_SYSTEMD_UNIT={}", self.unit().await.ok()?.name);
+        let since = began.duration_since(UNIX_EPOCH).ok()?;
+        let since = format!("--since=@{}.{:06}", since.as_secs(), since.subsec_micros());
+        let log = self.control.journal(&["--quiet", "--output=cat", "--lines=50", &since, &unit]).await;
+        Some(reason_line(&log)).filter(|reason| !reason.is_empty())
     }
 
     pub(super) async fn snapshot(&self) -> io::Result<Snapshot> {

@@ -5,10 +5,10 @@ use super::doubt::Doubt;
 use super::find::Manner;
 use super::status::Says;
 use crate::cancel::Cancel;
-use crate::process::Ending;
+use crate::process::{Ending, Finished};
 use hearth_types::OpOutcome;
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 /// How long a service may need until its status says that it runs, once the script has said that it is started.
 const LATE: Duration = Duration::from_secs(3);
@@ -41,6 +41,7 @@ pub(super) async fn run(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<St
     if let Some(service) = &call.service {
         service.prepare_start().await?;
     }
+    let began = SystemTime::now();
     let finished = match call.call("start", left(), cancel).await {
         Ok(finished) => finished,
         Err(outcome) => return Ok(outcome),
@@ -52,7 +53,7 @@ pub(super) async fn run(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<St
             Err(outcome @ OpOutcome::Failed { .. }) => return Ok(outcome),
             _ => return Ok(call.refused("start", finished.ending, &finished)),
         },
-        ending => return Ok(call.refused("start", ending, &finished)),
+        _ => return Ok(explain_failure(call, began, &finished).await),
     }
     *remark = warnings(&finished.said);
     if let Some(warning) = &remark {
@@ -67,6 +68,17 @@ pub(super) async fn run(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<St
         affirms(call, "it says that it runs, before its start and after it").await?;
     }
     Ok(outcome)
+}
+
+/// Returns the outcome of a failed start. An init script that only calls systemd does not know the reason, but the journal does.
+async fn explain_failure(call: &Call<'_>, began: SystemTime, finished: &Finished) -> OpOutcome {
+    let outcome = call.refused("start", finished.ending, finished);
+    if let (OpOutcome::Failed { code, .. }, Some(service)) = (&outcome, &call.service)
+        && let Some(reason) = Box::pin(service.logged_reason(began)).await
+    {
+        return OpOutcome::Failed { code: *code, message: format!("{} did not start: {reason}", service.name) };
+    }
+    outcome
 }
 
 /// It runs, and its status would say so of anything.

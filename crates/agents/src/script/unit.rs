@@ -13,7 +13,7 @@ use crate::reason::said;
 use hearth_types::{OpAction, OpOutcome, OpRequest};
 use nix::sys::signal::Signal;
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 /// Kinds of units; a name that ends otherwise is a service.
 const KINDS: [&str; 10] =
@@ -143,7 +143,7 @@ impl Operation<'_> {
 
     async fn start(&self) -> io::Result<OpOutcome> {
         self.service.prepare_start().await?;
-        let name = &self.service.name;
+        let (name, began) = (&self.service.name, SystemTime::now());
         let finished = self.control.run_job(Job::Start, &[name], self.control.time_left()).await?;
         Ok(match finished.ending {
             Ending::Exited(0) => match self.check().await? {
@@ -152,23 +152,25 @@ impl Operation<'_> {
                 )),
                 outcome => outcome,
             },
-            Ending::Exited(code) => self.explain_failed_start(Some(code), &finished).await?,
-            Ending::Signalled(_) => self.explain_failed_start(None, &finished).await?,
+            Ending::Exited(code) => self.explain_failed_start(began, Some(code), &finished).await?,
+            Ending::Signalled(_) => self.explain_failed_start(began, None, &finished).await?,
             Ending::TimedOut { .. } => OpOutcome::TimedOut { message: self.overdue() },
             Ending::Cancelled => OpOutcome::Cancelled,
         })
     }
 
     /// Prefers what the service itself logged: systemd knows only that it ended.
-    async fn explain_failed_start(&self, code: Option<i32>, finished: &Finished) -> io::Result<OpOutcome> {
+    async fn explain_failed_start(
+        &self,
+        began: SystemTime,
+        code: Option<i32>,
+        finished: &Finished,
+    ) -> io::Result<OpOutcome> {
         let unit = self.service.unit().await?;
-        let from = format!("_SYSTEMD_UNIT={}", unit.name);
-        let wrote = self.control.journal(&["--quiet", "--output=cat", "--lines=3", "--since=-1min", &from]).await;
-        let wrote = wrote.lines().map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join("; ");
-        let message = match wrote.is_empty() {
-            false => format!("{} did not start: {wrote}", unit.name),
-            true if unit.state == "failed" => format!("{} {}", unit.name, unit.fate()),
-            true => format!("systemctl start {} failed{}", unit.name, said(finished)),
+        let message = match self.service.logged_reason(began).await {
+            Some(reason) => format!("{} did not start: {reason}", unit.name),
+            None if unit.state == "failed" => format!("{} {}", unit.name, unit.fate()),
+            None => format!("systemctl start {} failed{}", unit.name, said(finished)),
         };
         Ok(OpOutcome::Failed { code, message })
     }

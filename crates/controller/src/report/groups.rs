@@ -222,21 +222,22 @@ impl View<'_> {
             group.resources.iter().find_map(|it| self.resources.waiting().get(&it.id)).map(|why| Told::plain(why));
         let why = || blocked(placement).unwrap_or_else(|| unblocked(self.cluster, record, group, state, placement));
         let is_state = if state == "failed" { "has failed".to_owned() } else { format!("is {state}") };
-        let answer = match (self.out_of_reach(record, group, group.id.as_str()), assignment, state) {
+        let label = crate::requests::names::label(self.cluster, &group.id);
+        let answer = match (self.out_of_reach(record, group, label), assignment, state) {
             (Some(text), _, _) => text,
             (None, Some(assignment), "started") => {
                 let limited = blocked(placement).filter(|_| record.limits.contains_key(&group.id));
                 let limited = limited.map(|it| format!(" Part of it is stopped: {}.", it.why)).unwrap_or_default();
-                format!("{} is running on {}: {reason}.{limited}", group.id, assignment.node)
+                format!("{label} is running on {}: {reason}.{limited}", assignment.node)
             }
             (None, Some(assignment), state) => {
                 let why = waits.unwrap_or_else(why);
                 let why = with_way_out(self.fencing, self.cluster, record, group, state, why);
-                format!("{} {is_state} on {}: {why}.", group.id, assignment.node)
+                format!("{label} {is_state} on {}: {why}.", assignment.node)
             }
             (None, None, state) => {
                 let why = with_way_out(self.fencing, self.cluster, record, group, state, why());
-                format!("{} {is_state}: {why}.", group.id)
+                format!("{label} {is_state}: {why}.")
             }
         };
         let answer = answer + &forced_stops(record, group) + &maintenance::sentence(self.cluster, record, group);

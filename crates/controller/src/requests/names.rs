@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::effects::refused;
 use hearth_cib::Record;
 use hearth_control::Reply;
-use hearth_types::{GroupSpec, NodeName, ResourceSpec};
+use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec};
 
 /// What a name stands for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +22,11 @@ impl<'a> Named<'a> {
             Named::Group(group) | Named::Resource(group, _) => group,
         }
     }
+}
+
+/// Returns the name of a group for messages: its alias (`name::`), or else its id.
+pub(crate) fn label<'a>(cluster: &'a Cluster, group: &'a GroupId) -> &'a str {
+    cluster.config().names.get(group).map_or(group.as_str(), String::as_str)
 }
 
 /// Returns the group with this alias, or else what [`find_by_id`] returns.

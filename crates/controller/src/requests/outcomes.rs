@@ -2,6 +2,7 @@
 //! changed.
 
 use crate::cluster::Cluster;
+use crate::requests::names::label;
 use crate::requests::overrides::override_outcome;
 use crate::requests::{Goal, Pending, is_applied};
 use hearth_cib::{Failure, Record, RequestId, ResourceState};
@@ -78,7 +79,7 @@ impl Outcomes {
     }
 
     /// Returns the failure of a move that no node can carry out, for example because its target was lost meanwhile.
-    fn stalled(&self, record: &Record, goal: &Goal, alive: &Alive) -> Option<Reply> {
+    fn stalled(&self, cluster: &Cluster, record: &Record, goal: &Goal, alive: &Alive) -> Option<Reply> {
         let plan = Some(hearth_scheduler::plan(record, alive)).filter(|plan| plan.actions.is_empty())?;
         self.moving.iter().find_map(|at| {
             let (group, _) = self.groups.get(*at)?;
@@ -86,6 +87,7 @@ impl Outcomes {
             let node = placement.node.as_ref().filter(|node| !goal.is_met_by(node, spec))?;
             let mut targets = placement.alternatives.iter().filter(|it| goal.is_met_by(&it.node, spec));
             let obstacles: Vec<String> = targets.clone().map(|it| format!("{} {}", it.node, it.against)).collect();
+            let group = label(cluster, group);
             (!targets.any(|it| it.could_run)).then(|| Reply::Failed {
                 reason: format!("{group} was not moved and stays on {node}: {}", obstacles.join("; ")),
                 help: Some(format!("it will move when a node can run it; `hearth clear {group}` cancels the move")),
@@ -146,27 +148,28 @@ pub(crate) fn outcome(
         return is_new.then(|| override_outcome(cluster, record, change, &order.groups, took_ms, alive))?;
     }
     if !order.wait {
-        let names: Vec<&str> = order.groups.iter().map(GroupId::as_str).collect();
+        let names: Vec<&str> = order.groups.iter().map(|group| label(cluster, group)).collect();
         let text = format!("Under way: {}.", names.join(", "));
         return Some(Reply::Done { text, took_ms, notes: Vec::new() });
     }
     let Pending { groups, request, goal, outcomes, .. } = order;
     outcomes.follow(record, groups, |group| group_state(record, group, request, goal));
     if let Some((group, reason)) = outcomes.given_up() {
+        let group = label(cluster, group);
         let text = format!("{group} was not moved: {reason}");
         return Some(Reply::Failed { reason: text, help: Some(format!("see `hearth why {group}`")) });
     }
     if !outcomes.moving.is_empty() && outcomes.is_stall_check_due(record, now) {
-        return outcomes.stalled(record, goal, &alive());
+        return outcomes.stalled(cluster, record, goal, &alive());
     }
-    let text = format!("{}.", where_they_run(outcomes.all_met()?));
+    let text = format!("{}.", where_they_run(outcomes.all_met()?.map(|(group, node)| (label(cluster, group), node))));
     Some(Reply::Done { text, took_ms, notes: Vec::new() })
 }
 
 /// As `web and mail run on b, db runs on a`.
-fn where_they_run<'a>(met: impl Iterator<Item = (&'a GroupId, &'a NodeName)>) -> String {
+fn where_they_run<'a>(met: impl Iterator<Item = (&'a str, &'a NodeName)>) -> String {
     let mut places: BTreeMap<&NodeName, Vec<&str>> = BTreeMap::new();
-    met.for_each(|(group, node)| places.entry(node).or_default().push(group.as_str()));
+    met.for_each(|(group, node)| places.entry(node).or_default().push(group));
     let told = places.into_iter().map(|(node, groups)| match &groups[..] {
         [one] => format!("{one} runs on {node}"),
         [others @ .., last] => format!("{} and {last} run on {node}", others.join(", ")),

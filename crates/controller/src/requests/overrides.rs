@@ -4,7 +4,8 @@ use crate::cluster::Cluster;
 use hearth_cib::{Override, Record};
 use hearth_control::Reply;
 use hearth_scheduler::{Alive, Plan};
-use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId, ResourceSpec};
+use hearth_types::output::brief_failure;
+use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId, ResourceSpec};
 
 /// The most groups that a reply names as not running.
 const NAMED: usize = 10;
@@ -45,6 +46,16 @@ fn unfinished<'a>(record: &'a Record, change: &'a Override) -> Option<&'a GroupS
     subjects(record, change).find(|(_, spec)| is_open(spec)).map(|(group, _)| group)
 }
 
+/// Describes the failed starts of resources that the operator has started or restarted, and that now run on another node.
+fn failed_starts(record: &Record, change: &Override) -> Vec<String> {
+    let starts = matches!(change, Override::Enable(_) | Override::Restart(_));
+    let is_subject = |id: &ResourceId| starts && subjects(record, change).any(|(_, spec)| spec.id == *id);
+    let failures = record.failures.iter().filter(|((id, _, action), _)| *action == OpAction::Start && is_subject(id));
+    let notes =
+        failures.map(|((id, node, _), it)| format!("{id} failed to start on {node}: {}", brief_failure(&it.message)));
+    notes.take(NAMED).collect()
+}
+
 fn success(record: &Record, change: &Override) -> String {
     let mut nodes: Vec<&str> =
         subjects(record, change).filter_map(|(_, it)| node_running(record, it)).map(NodeName::as_str).collect();
@@ -76,7 +87,7 @@ pub(super) fn override_outcome(
     let down = || groups.iter().filter_map(|id| record.model.group(id)).filter(is_down);
     let unfinished = unfinished(record, change);
     if unfinished.is_none() && down().next().is_none() {
-        return Some(Reply::Done { text: success(record, change), took_ms, notes: Vec::new() });
+        return Some(Reply::Done { text: success(record, change), took_ms, notes: failed_starts(record, change) });
     }
     if record.may_be_active.keys().any(|(id, node)| is_changing(cluster, record, id, node)) {
         return None;

@@ -58,7 +58,11 @@ impl Availability {
             (count, true) => format!("{count} groups failed over"),
         };
         let when = format_time(latest.at_ms, status.wall_ms, &zone())?;
-        Some(format!("{subject} from {from}{to} {when} because {}.", latest.cause))
+        // The agent's reason can be long, so it is left out here if another sentence quotes it.
+        let is_quoted = |reason: &str| status.summary.contains(reason);
+        let cause =
+            latest.cause.split_once(" (").filter(|(_, reason)| is_quoted(reason)).map_or(latest.cause, |it| it.0);
+        Some(format!("{subject} from {from}{to} {when} because {cause}."))
     }
 }
 
