@@ -1,13 +1,13 @@
-//! `hearth`, the command that people use.
+//! `hearth`, the command-line tool.
 //!
-//! It asks the daemon of this machine over its control socket (`hearth-control`) and says the answer in words.  It
-//! decides nothing and keeps no state; it deliberately does not know how a cluster works.  Called by the name
-//! `cl_status`, `hb_standby`, `hb_takeover` or `crm_mon` it does what these did; `crm`, `pcs` and the like are answered with
-//! the command to use.
+//! Most commands send a request to the local daemon over its control socket (`hearth-control`) and format the response.
+//! The tool makes no cluster decisions. Some commands need no daemon, such as `check`, `simulate`, `import` and
+//! `replay`; `setup` and `migrate` work on other nodes over ssh. Called as `cl_status`, `hb_standby`, `hb_takeover` or
+//! `crm_mon`, it behaves like that program.
 //!
-//! Inputs: arguments, `HEARTH_SOCKET`, `NO_COLOR`, `TZ`, replies of the daemon.  Outputs: text or JSON on stdout, trouble
-//! on stderr, an exit code of docs/cli.md.  Invariants: every failure says the way out; a closed pipe is no failure; what
-//! a script or a peer said reaches the terminal without control characters.
+//! It reads its arguments, `HEARTH_SOCKET`, `NO_COLOR` and `TZ`. It prints text or JSON on stdout and errors on stderr,
+//! and exits with a code from docs/cli.md. Every error names a remedy. A closed pipe is not an error. Control
+//! characters from scripts and peers never reach the terminal.
 #![forbid(unsafe_code)]
 
 mod agents;

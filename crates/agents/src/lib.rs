@@ -1,17 +1,17 @@
-//! Operations on resources on a real machine: probe, start, stop, monitor.
+//! Runs resource operations on a real node: probe, start, stop and monitor.
 //!
-//! It does not know clusters, records or plans: whether an operation is right was decided before it is asked for,
-//! and the only bound it checks by itself is the instant after which a start must not act any more (R-LEASE-5).
+//! The crate knows nothing about clusters or plans. The caller has already decided that an operation is safe; the only
+//! limit checked here is the deadline after which a start must no longer act (R-LEASE-5).
 //!
-//! In: one [`hearth_types::OpRequest`] at a time, any number side by side, and a [`cancel::Cancel`].
-//! Out: one [`hearth_types::OpResult`], always, and within a known bound of its timeout.
+//! It accepts any number of concurrent [`hearth_types::OpRequest`]s, each with a [`cancel::Cancel`]. Every request
+//! produces one [`hearth_types::OpResult`], within a known margin of its timeout.
 //!
 //! Invariants:
-//! * Calls of a script for one resource never overlap. No operation holds up another resource, and none waits without a
+//! * Calls of a script for one resource never overlap. No operation delays another resource, and none waits without a
 //!   deadline (R-TAKE-8).
-//! * A stop is reported as done only when the agent, or a status after all stages, said so (R-TAKE-8).
-//! * Nothing here signals pid 1, this process, its parents, or anything because a path led to the root file system.
-//! * What a start leaves running outlives this process (R-LEAVE-2).
+//! * A stop succeeds only if the agent, or a status check after the last escalation, confirms it (R-TAKE-8).
+//! * No signal is sent to pid 1, to this process or its parents, or because a path resolved to the root file system.
+//! * Processes that a start leaves running outlive this process (R-LEAVE-2).
 
 #![deny(unsafe_code)]
 

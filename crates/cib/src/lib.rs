@@ -1,16 +1,16 @@
-//! The agreed record and its safety rules.
+//! The cluster state and its safety rules.
 //!
-//! For: one value, [`Record`], that every node computes alike from the same decided entries, and the one place where
-//! an entry that would allow two owners is refused ([`Record::apply`], R-LEDGER-1, protocol section 6).
+//! Every node computes the same [`Record`] from the same decided log entries. [`Record::apply`] is the only place that
+//! changes it, and rejects any entry that would allow two owners (R-LEDGER-1, protocol section 6) with a [`Rejection`]
+//! that names the rule.
 //!
-//! Deliberately does not know: who is alive, what should run where (the scheduler), how entries are agreed (the
-//! ledger), time, messages, agents.
+//! The crate does not track node liveness, choose a placement (the scheduler does) or replicate the log (the ledger
+//! does). It has no clock. Its input is decided [`Entry`]s in index order.
 //!
-//! Inputs: decided [`Entry`]s in index order. Outputs: the record, or a [`Rejection`] that names the rule.
-//!
-//! Invariants: `apply` is deterministic and total; a refused entry changes nothing but `applied`; an exclusive resource
-//! is assigned to one node, and may be active on at most one, except where a node itself said that it runs it, or while it
-//! moves live from one to another.
+//! Invariants:
+//! * `apply` is deterministic and accepts any input. A rejected entry changes only `applied`.
+//! * An exclusive resource is assigned to one node and may be active on at most one. The exceptions are a live
+//!   migration, and a node that reports having found the resource running.
 #![no_std]
 #![forbid(unsafe_code)]
 

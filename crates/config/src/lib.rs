@@ -1,7 +1,7 @@
-//! ha.cf, haresources, resources.crm, authkeys: text in, a typed value or every complaint out.
+//! Parsers for ha.cf, haresources, resources.crm and authkeys. Each returns a typed value or all diagnostics.
 //!
-//! It touches no file, clock or socket: what it must know of the machine comes through [`Environment`]. Text may be
-//! anything; a parse never panics, and each span lies in its file on character boundaries.
+//! The crate touches no file, clock or socket, and learns about the node through [`Environment`]. Parsing never panics
+//! on any input, and every source span lies within its file on character boundaries.
 #![no_std]
 #![forbid(unsafe_code)]
 

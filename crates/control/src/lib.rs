@@ -1,7 +1,8 @@
-//! What may be asked of a node and what it answers.
+//! The requests and responses of the control socket.
 //!
-//! Carried as JSON lines over the control socket: one [`Request`] a line, answered by one or more lines of [`Reply`].
-//! This crate knows no socket.  Field names are an interface that scripts use: they are only ever added to.
+//! They are carried as JSON lines: one [`Request`] per line, followed by one or more lines of [`Reply`]. This crate
+//! only defines the types and opens no socket. Scripts depend on the field names, so fields may be added but not
+//! renamed or removed.
 #![no_std]
 #![forbid(unsafe_code)]
 

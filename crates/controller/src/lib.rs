@@ -1,15 +1,17 @@
-//! One node: composes membership, ledger, fencer, scheduler and executor, and routes every input to them.
+//! The state machine of one node. It combines membership, ledger, fencer, scheduler and executor.
 //!
-//! For: a deterministic whole node. It is fed [`Input`]s with the time, and returns [`Output`]s whose order is meaning;
-//! the same start and inputs give the same outputs, so a recording, a simulation and a test are the same thing.
+//! The controller receives [`Input`]s with the current time, and returns [`Output`]s that must be carried out in order.
+//! The same start and inputs always give the same outputs, so the daemon, the simulator and a replay all run this code.
+//! It uses no sockets, keys, clocks, files or processes. Packets are authenticated before they arrive here.
 //!
-//! Where to look: may this node take over alone? `hearth_fencer::decide`. May it keep what it holds? `lease/rules.rs`. The order of
-//! things: `node/mod.rs`. A walk through them stands in docs/architecture.md.
+//! Good places to start reading are `node/mod.rs` (the order of processing), `hearth_fencer::decide` (whether this node
+//! may continue without its peer) and `lease/rules.rs` (whether it may keep its resources). docs/architecture.md
+//! follows a failover through the code.
 //!
-//! Deliberately does not know: sockets, keys, clocks, files, processes, wall time. Packets arrive authenticated.
-//!
-//! Invariants: an own pause is judged before anything else that one input brings (R-MEM-5); whatever depends on a write
-//! stands behind its [`Output::Persist`] (R-LEDGER-3); every action has an [`Event`] with a cause.
+//! Invariants:
+//! * A pause of this node is evaluated before anything else in an input (R-MEM-5).
+//! * An output that depends on a write follows that write's [`Output::Persist`] (R-LEDGER-3).
+//! * Every action has an [`Event`] with a cause.
 #![forbid(unsafe_code)]
 
 #[cfg(test)]

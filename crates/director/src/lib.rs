@@ -1,10 +1,13 @@
-//! Virtual servers of the kernel's IPVS: what files say about them, and which real servers get connections.
+//! Configuration and state machine of IPVS virtual servers: decides which real servers receive connections.
 //!
-//! It touches no socket, clock or file: checks are orders, their outcomes are facts, and what the kernel's table should hold
-//! is compared with what it holds. In: text of a file, and [`Input`]s. Out: servers or all complaints, and [`Output`]s.
+//! The parsers turn the text of a file into virtual servers or diagnostics. The state machine receives [`Input`]s, such
+//! as check results and the contents of the kernel's table, and returns [`Output`]s. The crate touches no socket, clock
+//! or file.
 //!
-//! Invariants: what somebody else put into the table is never changed; the same inputs give the same outputs; a real server
-//! that fails leaves the table in the same burst in which its fallback enters.
+//! Invariants:
+//! * Table entries that another program created are never changed.
+//! * The same inputs give the same outputs.
+//! * A failed real server is removed in the same batch of changes that adds its fallback.
 #![no_std]
 #![forbid(unsafe_code)]
 

@@ -1,18 +1,19 @@
-//! This node's share of the plan, as operations in order.
+//! Turns this node's part of the plan into resource operations, in the required order.
 //!
-//! For: bringing what runs here to what the record wants here, one operation per resource at a time, and saying what
-//! came of it. Level-triggered: it compares and does the next thing that nothing blocks; there is no transition that
-//! could be interrupted.
+//! The executor is level-triggered: it compares what is running locally with what the cluster state assigns here, and
+//! begins each operation that nothing blocks. There is no transition that could be interrupted. It receives
+//! [`ExecutorInput`]s and returns [`ExecutorOutput`]s in order.
 //!
-//! Deliberately does not know: who decides, how entries are agreed, leases and gates (it is told its [`Rights`]), how an
-//! operation is run, whether another machine answers for an address (it says which it must know, [`ExecutorOutput::NeedWire`]).
+//! The caller evaluates the lease and passes the result as [`Rights`], runs the operations, and probes the network for
+//! an address when [`ExecutorOutput::NeedWire`] requests that.
 //!
-//! Inputs: [`ExecutorInput`]. Outputs: [`ExecutorOutput`], in order.
-//!
-//! Invariants: nothing is started or stopped before everything was probed, nothing is started without the right to and
-//! an assignment that the record holds and no report of ours has spent (R-TAKE-1); starts and stops keep the order of groups,
-//! roles and constraints (`blocker`), except that addresses go first when the right to keep them ends (R-LEASE-5); never two operations on one
-//! resource at once; what is equal is not touched.
+//! Invariants:
+//! * Nothing is started or stopped until every resource has been probed.
+//! * A start needs the right to run resources, and an assignment in the cluster state that no report of this node has
+//!   used up (R-TAKE-1).
+//! * Starts and stops keep the order of groups, roles and constraints (`blocker`). The exception is the end of a lease,
+//!   when addresses are removed first (R-LEASE-5).
+//! * A resource has at most one operation at a time, and a resource that is in the wanted state is not touched.
 #![no_std]
 #![forbid(unsafe_code)]
 

@@ -1,10 +1,10 @@
-//! The takeover decision of a pair, and the fencing of a node.
+//! The takeover decision of a two-node cluster, and the fencing of a node.
 //!
-//! [`decide`] is a pure function from [`PeerEvidence`] to a [`Decision`] (protocol section 5). A [`Fence`] leads one node
-//! through the devices that can switch it off, and [`Turns`] keeps two nodes from fencing each other at the same time.
+//! [`decide`] is a pure function from [`PeerEvidence`] to a [`Decision`] (protocol section 5). A [`Fence`] tries the
+//! devices that can switch one node off, and [`Turns`] keeps two nodes from fencing each other at the same time.
 //!
-//! The crate knows neither messages nor resources. The caller collects the evidence, founds the epoch and runs the fence
-//! agents, which it identifies by their positions in ha.cf.
+//! The crate knows neither messages nor resources. The caller collects the evidence, starts the epoch and runs the
+//! fence agents, which it identifies by their positions in ha.cf.
 #![no_std]
 #![forbid(unsafe_code)]
 

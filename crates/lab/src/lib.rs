@@ -1,24 +1,25 @@
-//! Several machines on one machine, with faults and an outside observer.
+//! A test lab of several nodes on one machine, with fault injection and an outside observer.
 //!
-//! A [`Lab`] is a switch with two networks and a few machines on it, all made of Linux namespaces: each machine has its
-//! own network, processes, mounts and host name, and its cables can be pulled, its packets dropped, its processes frozen
-//! or its power cut.  A [`Client`] asks a service and knows how long it had to wait; an [`Observer`] asks each machine by
-//! itself on its own switch port whether it answers for the address; a [`StallMeter`] says when this machine was too busy
-//! for any of it to be believed; a [`Line`] is a serial line between two machines.  `hearth demo` and the tests under
-//! tests/cable are built on it.
+//! A [`Lab`] is a switch with two networks and a few hosts, all made of Linux namespaces. Each host has its own
+//! network, processes, mounts and host name. A test can pull its cables, drop its packets, freeze its processes or cut
+//! its power. `hearth demo` and the tests in tests/cable use this crate.
 //!
-//! It deliberately does not know how a cluster decides: [`Cluster`] starts the real programs, writes their files and asks
-//! their control socket, nothing more.
+//! * [`Cluster`] writes the configuration, starts the real programs and queries their control sockets.
+//! * [`Client`] sends requests to a service and measures how long it waits.
+//! * [`Observer`] probes each host on its own switch port, to see which ones answer for an address.
+//! * [`StallMeter`] detects when the machine was too busy for a measurement to count.
+//! * [`Line`] is a serial line between two hosts.
 //!
-//! Inputs: two programs, a helper (this crate's own process, see [`host`]), faults as method calls.  Outputs: times and
-//! counts.  All times are nanoseconds of CLOCK_MONOTONIC ([`now`]).
+//! Each host runs a helper process (see [`host`]). All times are nanoseconds of CLOCK_MONOTONIC ([`now`]).
 //!
-//! Invariants: nothing is changed outside the namespaces made here; every process belongs to a process namespace whose
-//! first process ends when the pipe from its maker closes, so that an aborted run leaves neither process nor interface;
-//! no bound is ever loosened because this machine was slow, the verdict is then [`Verdict::CannotJudge`].
+//! Invariants:
+//! * Nothing outside the lab's own namespaces is changed.
+//! * Every process is in a PID namespace whose first process exits when the pipe from its creator closes, so an aborted
+//!   run leaves no process or interface behind.
+//! * A limit is never relaxed because the machine was slow. The verdict is then [`Verdict::CannotJudge`].
 //!
-//! It works as root and, after [`as_root_of_own_namespace`], for any user who may make user namespaces; the real-time
-//! class and locked memory are then not allowed, so the daemons warn and run without them.
+//! The lab works as root and, after [`as_root_of_own_namespace`], for any user who may create user namespaces.
+//! Real-time priority and locked memory are then unavailable, so the daemons warn and run without them.
 #![deny(unsafe_code)]
 
 mod asks;

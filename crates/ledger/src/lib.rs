@@ -1,16 +1,19 @@
-//! Agreement on the record: who may change it, in what order, and what is durable before it is visible.
+//! The replicated log from which the cluster state is computed.
 //!
-//! An epoch of two or more voters is one omnipaxos configuration, an epoch of one voter decides by itself (R-LEDGER-2).
-//! This crate runs the epochs: the first one (R-JOIN-1), forced ones (R-LEDGER-5), ordinary changes of voters by
-//! stop-sign, and rival ones (R-LEDGER-6).  It is fed with messages of peers, with time as ticks and with proposals, and
-//! returns what must be made durable, what must be said, and what was decided, in the order in which it must happen.
+//! An epoch with two or more voters is one omnipaxos configuration, and a single voter decides by itself (R-LEDGER-2).
+//! This crate manages the epochs: the first one (R-JOIN-1), forced ones (R-LEDGER-5), ordinary changes of voters by
+//! stop-sign, and diverged ones (R-LEDGER-6). It receives peer messages, ticks and proposals. It returns writes,
+//! messages and decided entries, in the order in which they must take effect.
 //!
-//! It deliberately does not know who is alive, what a permit needs, or what an entry means beyond `cib::apply`; and it
-//! touches no disk, clock or random source.
+//! It does not track node liveness or evaluate permits, and interprets entries only through `cib::apply`. It touches no
+//! disk, clock or random source.
 //!
-//! Invariants: only messages of the current epoch reach omnipaxos, from a voter of that name, to us (R-LEDGER-7); a voter
-//! is a name with its persisted identity, so a machine that lost its state never votes for what it was; everything that
-//! stands behind a `Persist` in the output depends on it.
+//! Invariants:
+//! * A message reaches omnipaxos only if it belongs to the current epoch, comes from a voter and is addressed to this
+//!   node (R-LEDGER-7).
+//! * A voter is a name together with a persisted identity, so a node that lost its state never votes as its former
+//!   self.
+//! * Every output after a `Persist` depends on that write.
 #![forbid(unsafe_code)]
 
 mod catch_up;

@@ -1,14 +1,16 @@
-//! Who is there: links, node liveness and what peers vouch for.
+//! Tracks the liveness of nodes and heartbeat paths, and the acknowledgements that renew this node's lease.
 //!
-//! Fed with heartbeats that were authenticated and decoded elsewhere, and with the time, it tells per peer and per link
-//! what is up, late or dead (R-MEM-2 .. R-MEM-5), which incarnation of a peer is the real one (R-WIRE-4), and until when
-//! the peers' vouches carry this node (R-LEASE-1).
+//! The input is authenticated, decoded heartbeats and the time. The crate reports whether each peer and link is up,
+//! late or dead (R-MEM-2 .. R-MEM-5), which incarnation of a peer is current (R-WIRE-4), and when the lease ends
+//! (R-LEASE-1).
 //!
-//! It deliberately knows nothing of resources, epochs or who may act: a dead peer is a fact here, not a licence.
+//! It knows nothing about resources or epochs. That a peer is dead does not by itself permit a takeover.
 //!
-//! Invariants: a peer is alive only if a packet that names our current incarnation arrived within deadtime and that
-//! packet says that the peer hears us; a replaced incarnation counts for nothing while the new one is heard; nobody is
-//! declared dead for the time that this node itself was not running.
+//! Invariants:
+//! * A peer is alive only if a packet arrived within deadtime that names this node's current incarnation and shows that
+//!   the peer receives this node's heartbeats.
+//! * A replaced incarnation is ignored while the new one is sending.
+//! * Time in which this node was not running never counts towards a peer's deadtime.
 #![no_std]
 #![forbid(unsafe_code)]
 

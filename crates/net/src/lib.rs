@@ -1,8 +1,9 @@
-//! Addresses: netlink, the gate in the kernel, announcements, questions on the wire, ICMP.
+//! Virtual IPs: netlink, the address gate, announcements, address probes and ICMP.
 //!
-//! Everything here speaks to the kernel through sockets of its own; no program is started and no file is written except
-//! the interface settings that R-LEASE-11 and R-LEASE-13 need (`promote_secondaries`, `arp_ignore`). Calls are short
-//! system calls and may be made from any thread; only [`watch`] needs a tokio runtime and only [`ask`] has a thread.
+//! The crate uses its own sockets to talk to the kernel. It starts no program, and writes no file except the interface
+//! settings that R-LEASE-11 and R-LEASE-13 need (`promote_secondaries`, `arp_ignore`). Its functions make short system
+//! calls and may be called from any thread. Only [`watch`] needs a tokio runtime, and only [`ask`] has a thread of its
+//! own.
 #![deny(unsafe_code)]
 
 pub mod address;

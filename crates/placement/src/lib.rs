@@ -1,7 +1,7 @@
-//! What is written in Pacemaker's crm syntax, and where Pacemaker would run it.
+//! The parser for Pacemaker's crm syntax, and a scoring engine that follows Pacemaker's placement rules.
 //!
-//! [`read`] returns the typed model of a file with its diagnostics. [`Present`] is the scoring engine: it places a model on
-//! nodes by Pacemaker's rules. The crate touches no file, clock or socket, and the same text always gives the same result.
+//! [`read`] returns the typed model of a file with its diagnostics. [`Present`] places a model on nodes. The crate
+//! touches no file, clock or socket, and the same text always gives the same result.
 #![no_std]
 #![forbid(unsafe_code)]
 

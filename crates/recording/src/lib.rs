@@ -1,18 +1,19 @@
-//! What one node began with and everything that it was told, in a form that is lived through again offline.
+//! The recording format: a node's initial state and all of its inputs, for offline replay.
 //!
-//! For: the daemon and the simulator, which write recordings ([`Writer`]); `hearth replay` and the tests, which read them
-//! ([`Reader`]) and run them through the same controller ([`Replay`]).
+//! The daemon and the simulator write recordings ([`Writer`]). `hearth replay` and the tests read them ([`Reader`]) and
+//! run them through the same controller ([`Replay`]). The crate writes to an `io::Write` and reads bytes; the caller
+//! manages files and rotation. A recording cannot contain keys, because neither inputs nor the serialised configuration
+//! hold any.
 //!
-//! Deliberately does not know: files, folders, rings, threads, clocks. It writes to an `io::Write` and reads bytes.
-//! Keys cannot be in a recording, since neither an input nor a serialised configuration holds any.
+//! A recording is one line of text that names the format, followed by blocks of length, CRC-32 and content. A truncated
+//! block ends the recording. The content is a list of records: the initial state ([`Head`]), inputs, gaps, wall times
+//! and the end. An input is CBOR with field names, stored as its difference from the last input of the same length. It
+//! carries the time since the previous input, and two bytes of a checksum over all inputs and outputs so far.
 //!
-//! Layout: one line of text that names the format, then blocks of (length, CRC-32, content). A block that was cut short
-//! ends the recording. Content is a list of records: what the node began with ([`Head`]), inputs, gaps, wall times, the
-//! end. An input is CBOR with names, of which only the difference to the last one of the same length is stored, with the
-//! time since the input before it and two bytes of a check over all inputs and outputs so far.
-//!
-//! Invariants: what was read is what was written, to the last input of the last whole block; a recording in which an input
-//! was changed, dropped or added, or by which a controller orders something else, is found at that input.
+//! Invariants:
+//! * Reading returns exactly what was written, up to the last input of the last complete block.
+//! * If an input was changed, dropped or added, or the controller now produces other outputs, the replay detects that
+//!   at that input.
 #![forbid(unsafe_code)]
 
 mod bytes;

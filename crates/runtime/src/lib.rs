@@ -1,12 +1,12 @@
-//! The real machine: sockets, clock, processes, state, control socket, log.
+//! The I/O layer of the daemon: sockets, clock, processes, stored state, control socket and log.
 //!
-//! It is the driver of [`hearth_controller::Controller`]: it reports what happened as inputs and does what outputs say.
-//! It decides nothing about who owns what, reads no field of a message, and knows no protocol state.
+//! It drives [`hearth_controller::Controller`]: it passes what happened as inputs, and carries out the outputs. It
+//! makes no decision about ownership and keeps no protocol state. It is started with the checked configuration and
+//! three directories, and returns the reason for its exit.
 //!
-//! In: the checked configuration and three folders. Out: an exit reason.
-//!
-//! Invariants: whatever stands behind a persist waits until it is durable, except heartbeats and the gate (R-LEDGER-3);
-//! the core loop never waits for a disk, a process, a client or another medium (R-WIRE-7).
+//! Invariants:
+//! * Outputs that follow a write wait until the write is durable, except heartbeats and the address gate (R-LEDGER-3).
+//! * The core loop never waits for a disk, a process, a client or a heartbeat path (R-WIRE-7).
 
 #![deny(unsafe_code)]
 

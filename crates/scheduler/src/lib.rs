@@ -1,14 +1,13 @@
-//! A pure function: record to plan with reasons.
+//! The planner: a pure function from the cluster state to a plan with reasons.
 //!
-//! For: which entries the DC should propose next, and for every group why it is where it is and why not elsewhere.
-//! `hearth why` and the daemon use the same call.
+//! The [`Plan`] lists the entries that the DC should propose next, and explains the placement of every group. The
+//! daemon and `hearth why` use the same function. Its inputs are the cluster state, the nodes that are alive or
+//! leaving, the constraints of resources.crm and the effects of failures ([`Alive`]). It has no clock and runs no
+//! operations.
 //!
-//! Deliberately does not know: time, messages, how a node came to be alive, operations.
-//!
-//! Inputs: the record, who is alive or leaving, what resources.crm wishes, and what follows from failures ([`Alive`]).
-//! Output: a [`Plan`]. Every planned entry is accepted by the record if applied in order, and once they are applied the
-//! plan is empty until a fact changes, but for what starts after something that was found running: a fault leads to a
-//! bounded number of moves.
+//! The cluster state accepts every planned entry if they are applied in order. The plan is then empty until an input
+//! changes, apart from starts that follow a resource that was found running. One fault therefore leads to a bounded
+//! number of moves.
 #![no_std]
 #![forbid(unsafe_code)]
 

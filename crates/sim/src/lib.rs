@@ -1,17 +1,16 @@
-//! Whole clusters in one process and in virtual time, under every fault that hardware, networks and people know.
+//! A deterministic simulator that runs whole clusters in one process, in virtual time and under faults.
 //!
-//! For: finding our bugs before a site does.  A [`World`] drives the same [`hearth_controller::Controller`] that the
-//! daemon drives: it plays the kernels (addresses, gates, lifetimes), networks, serial lines, disks, agents, power
-//! switches, watchdogs, ping targets and the person at the keyboard.  [`check`] judges by what those really do, never by what
-//! nodes believe.  [`swarm`] draws clusters and faults from a seed, [`shrink`] makes a failure small, [`report`]
-//! tells it as a story.
+//! A [`World`] drives the same [`hearth_controller::Controller`] as the daemon. It simulates kernels (addresses, gates,
+//! lifetimes), networks, serial lines, disks, agents, power switches, watchdogs, ping targets and the operator. It is
+//! built from a [`Layout`] and [`Act`]s, and sees only the inputs and outputs of each node.
 //!
-//! Deliberately does not know: how a node decides.  It sees inputs, outputs, and the hardware's truth.
+//! [`check`] evaluates what the simulated hardware does, never what the nodes believe. [`swarm`] generates clusters and
+//! faults from a seed, [`shrink`] minimises a failing case, and [`report`] prints it.
 //!
-//! In: a [`Layout`] and [`Act`]s.  Out: a story and the complaints of the checkers.
-//!
-//! Invariants: everything random comes from one seed, one generator per purpose; the same layout, acts and seed give the
-//! same trace; time jumps to the next event and nothing ticks.
+//! Invariants:
+//! * All randomness comes from one seed, with one generator for each purpose. The same layout, acts and seed give the
+//!   same trace.
+//! * Time jumps to the next event; there is no periodic tick.
 #![forbid(unsafe_code)]
 
 pub mod act;

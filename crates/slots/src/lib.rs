@@ -1,20 +1,23 @@
-//! A shared disk with a slot for each machine: a heart that its owner writes, a mailbox into which another one puts a poison
-//! pill (`stonith disk`), a claim by which one of two goes on alone (`tiebreaker disk`), and a board for its heartbeats (`disk`).
+//! The layout and protocols of the shared disk, which has one slot for each node.
 //!
-//! [`Header`], [`Heart`] and [`Pill`] are what stands on the disk, byte by byte (README.md); [`Keeper`] is what a daemon
-//! does with it: it states that it looks, looks for a pill, puts one into the mailbox of another one, and says when that
-//! one must have been reset. [`Claimant`] claims, learns who holds the claim, and gives it back, by the rounds of Disk Paxos
-//! over the two machines' [`Claim`]s. [`Courier`] hangs packets on the own [`Board`] and takes those of the others, which are
-//! signed, from theirs.
+//! A slot holds a status block that its owner writes, a mailbox for a poison pill (`stonith disk`), the node's part of
+//! the disk lock (`tiebreaker disk`), and its heartbeats (`disk`). [`Header`], [`Heart`] and [`Pill`] are the on-disk
+//! structures, which README.md specifies.
 //!
-//! It deliberately knows no files, no threads and no clock: the driver hands it a [`Device`] and the time, and may be held
-//! up in either for as long as the disk likes. What a machine does that finds a pill, or that cannot look, is not decided
-//! here but in `controller`.
+//! * [`Keeper`] polls the local mailbox, writes a pill for another node, and reports when that node must have been
+//!   reset.
+//! * [`Claimant`] acquires, reads and releases the disk lock, by rounds of Disk Paxos over the two nodes' [`Claim`]s.
+//! * [`Courier`] writes signed packets to the local [`Board`] and reads those of the other nodes.
 //!
-//! Invariants: bytes of others never panic it; what is damaged is never taken for empty. A look counts from the moment
-//! before its read, and its read begins when what it states has been written: who writes a pill and reads the heart
-//! afterwards knows at least the times that the owner lives by. Of one term at most one machine ever hears that it holds the
-//! claim, in whatever order, however late and whether at all reads and writes of either come about.
+//! The crate has no files, threads or clock. The caller passes a [`Device`] and the time, and any disk access may block
+//! indefinitely. `controller` decides what a node does when it finds a pill or cannot read its slot.
+//!
+//! Invariants:
+//! * No disk content causes a panic, and a damaged block is never treated as empty.
+//! * A poll is dated from just before its read, and the read begins only after the status block is written. A node that
+//!   writes a pill and then reads the status block therefore knows the timeouts that the target is using.
+//! * In each term at most one node learns that it holds the lock, however reads and writes are reordered, delayed or
+//!   lost.
 #![no_std]
 #![forbid(unsafe_code)]
 

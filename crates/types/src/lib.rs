@@ -1,8 +1,8 @@
-//! Names and numbers that everyone in Hearth agrees on.
+//! Identifiers, times and constants that all crates share.
 //!
-//! No behaviour beyond parsing, ordering and display lives here, and nothing in this crate
-//! touches a clock, a socket or a file.  Every identifier is a newtype; points in time are
-//! [`Timestamp`]s on a clock that counts suspend, spans are [`core::time::Duration`].
+//! The types only implement parsing, ordering and display, and nothing here touches a clock, socket or file. Every
+//! identifier is a newtype. Points in time are [`Timestamp`]s on a clock that counts suspend, and durations are
+//! [`core::time::Duration`].
 #![no_std]
 #![forbid(unsafe_code)]
 

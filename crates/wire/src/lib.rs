@@ -1,12 +1,12 @@
-//! Messages to authenticated bytes and back.
+//! Encodes messages as authenticated packets, segments and serial frames, and decodes them.
 //!
-//! In: packets as they came from a medium, bytes of a serial line, messages to send, the time. Out: messages whose
-//! sender knew the cluster's key, packets, segments, frames. It opens no socket, reads no clock, knows no membership:
-//! whom to believe beyond the key is decided by its caller.
+//! A decoded message proves only that its sender knew the cluster's key; the caller decides whether to trust it
+//! further. The crate opens no socket, reads no clock and knows nothing about membership.
 //!
-//! Invariants: nothing but a header of fixed form is believed before it is authenticated (R-WIRE-1); no input makes a
-//! decoder panic or allocate more than the named bounds; a channel delivers each message of a session once and in
-//! order (R-LEDGER-8).
+//! Invariants:
+//! * Only the fixed header of a packet is interpreted before authentication (R-WIRE-1).
+//! * No input makes a decoder panic or allocate more than the named limits.
+//! * A channel delivers each message of a session once and in order (R-LEDGER-8).
 #![no_std]
 #![forbid(unsafe_code)]
 
