@@ -58,5 +58,6 @@ mod soak;
 mod standby;
 mod start;
 mod three;
+mod tutorial;
 mod upgrade;
 mod witness;

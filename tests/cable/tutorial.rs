@@ -1,0 +1,145 @@
+//! Runs docs/tutorial.md on two real daemons, and compares the output that the tutorial and the README show.
+//!
+//! The configuration files and commands come from the page. The lab stands in for the package, systemd and the copying of
+//! files. `UPDATE_GOLDEN=1` writes the current output into both pages.
+
+use crate::bench::{disks, programs};
+use crate::places::Place;
+use hearth_lab::{Cluster, Files, wait_until};
+use std::time::Duration;
+
+const PAGES: [&str; 2] = ["docs/tutorial.md", "README.md"];
+const NODES: [&str; 2] = ["web1", "web2"];
+/// The tutorial uses the default timers, which are longer than those of the other tests.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// The configuration directory on a real node, and in the lab.
+const DIRECTORY: (&str, &str) = ("/etc/ha.d", "/mnt/ha.d");
+/// Words that change with the date, with the length of a duration, or with the order of simultaneous events.
+const VARYING: &str = "Mon Tue Wed Thu Fri Sat Sun Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec us ms s ->";
+
+fn path(page: &str) -> String {
+    format!("{}/{page}", env!("CARGO_MANIFEST_DIR"))
+}
+
+/// Returns the contents of the fenced code blocks of one language.
+fn blocks<'a>(text: &'a str, language: &str) -> Vec<&'a str> {
+    let fenced = text.split("```").skip(1).step_by(2);
+    fenced.filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n')).collect()
+}
+
+/// Returns the lines of an output without the parts that differ between runs.
+fn comparable(command: &str, output: &str) -> Vec<String> {
+    let is_stable = |word: &&str| {
+        let is_number = word.trim_start_matches(['+', '(']).starts_with(|first: char| first.is_ascii_digit());
+        let is_varying = VARYING.split(' ').any(|varying| varying == word.trim_end_matches([')', '.', ':']));
+        command == "hearth check" || word.starts_with("10.77.") || !(is_number || is_varying)
+    };
+    let stable = |line: &str| line.split_whitespace().filter(is_stable).collect::<Vec<_>>().join(" ");
+    let mut lines: Vec<String> = output.lines().map(stable).collect();
+    if command.starts_with("hearth timeline") {
+        // The heartbeat paths and the node time out at the same moment, in any order.
+        lines.sort();
+    }
+    lines
+}
+
+struct Tutorial {
+    cluster: Cluster,
+    /// The `console` blocks that have not been run yet. Each has one line `HOST# COMMAND`, followed by its output.
+    remaining: std::vec::IntoIter<String>,
+}
+
+impl Tutorial {
+    /// Runs a shell script on a node or on the client, and returns its stdout and stderr.
+    fn shell(&self, host: &str, script: &str) -> String {
+        let lab = &self.cluster.lab;
+        let space = if host == "client" { lab.client() } else { lab.machine(host).unwrap() };
+        let script = script.replace("hearth check", "hearth check -d /etc/ha.d").replace(DIRECTORY.0, DIRECTORY.1);
+        let search_path = format!("{}:/usr/bin:/usr/sbin:/bin:/sbin", programs().hearth.parent().unwrap().display());
+        let mut command = space.command("sh");
+        command.env_clear().env("PATH", search_path).env("TZ", "UTC").args(["-ec", &format!("exec 2>&1\n{script}")]);
+        String::from_utf8_lossy(&command.output().unwrap().stdout).replace(DIRECTORY.1, DIRECTORY.0)
+    }
+
+    /// Runs the next `console` block, which must begin with `prompt`, and compares or updates its output.
+    #[track_caller]
+    fn step(&mut self, prompt: &str) {
+        let block = self.remaining.next().expect("the tutorial has fewer steps than this test");
+        let (line, shown) = block.split_once('\n').unwrap();
+        assert!(line.starts_with(prompt), "the next step of the tutorial is `{line}`, not `{prompt}`");
+        let (host, command) = line.split_once("# ").unwrap();
+        let output = self.shell(host, command);
+        if std::env::var_os("UPDATE_GOLDEN").is_some() {
+            for page in PAGES.map(path) {
+                let text = std::fs::read_to_string(&page).unwrap();
+                std::fs::write(page, text.replacen(&format!("{block}```"), &format!("{line}\n{output}```"), 1))
+                    .unwrap();
+            }
+        } else {
+            assert!(
+                comparable(command, &output) == comparable(command, shown),
+                "docs/tutorial.md is out of date; UPDATE_GOLDEN=1 rewrites it.\nIt shows:\n{block}\nThe output is:\n{output}"
+            );
+        }
+    }
+
+    /// Waits until `owner` serves the client, and all `online` nodes report that.
+    fn await_owner(&self, owner: &str, online: &[&str]) {
+        for node in online {
+            let settled = self.cluster.wait(node, TIMEOUT, &format!("{owner} runs the group"), |status| {
+                let is_ready = |name: &str| status.nodes.iter().any(|it| it.name == name && it.state == "active");
+                let links_up = status.nodes.iter().filter(|it| it.online).flat_map(|it| &it.links);
+                status.nodes.iter().all(|it| it.online == online.contains(&it.name.as_str()))
+                    && online.iter().all(|name| is_ready(name))
+                    && links_up.into_iter().all(|link| link.state == "up")
+                    && (online.len() == 1 || status.health == "ok")
+                    && status.groups.iter().any(|it| it.state == "started" && it.node.as_deref() == Some(owner))
+            });
+            settled.unwrap();
+        }
+        let is_served = || self.shell("client", "curl -s -m 1 http://10.77.0.50/").contains(owner).then_some(());
+        wait_until(TIMEOUT, Duration::from_millis(100), is_served).expect("the client gets the owner's page");
+    }
+}
+
+/// Harm: a new user follows the tutorial, and the commands fail or print something else.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_tutorial_shows_what_really_happens() {
+    let _place = Place::take();
+    let [text, readme] = PAGES.map(|page| std::fs::read_to_string(path(page)).unwrap());
+    let steps = blocks(&text, "console");
+    assert!(blocks(&readme, "console").iter().all(|block| steps.contains(block)), "README.md shows other output");
+
+    let mut cluster = Cluster::new(&programs(), &disks(), &NODES, &Files::default()).unwrap();
+    cluster.set_variable("TZ", "UTC".into());
+    let remaining = steps.into_iter().map(str::to_owned).collect::<Vec<_>>().into_iter();
+    let mut tutorial = Tutorial { cluster, remaining };
+    for script in blocks(&text, "sh").into_iter().filter(|script| script.starts_with("cat > /etc/ha.d/")) {
+        for node in NODES {
+            assert_eq!(tutorial.shell(node, script), "", "{script}");
+        }
+    }
+    tutorial.step("web1# hearth check");
+
+    for node in NODES {
+        tutorial.cluster.start(node).unwrap();
+    }
+    tutorial.await_owner("web1", &NODES);
+    tutorial.step("web1# hearth list");
+    tutorial.step("client# curl");
+
+    tutorial.cluster.lab.power_off("web1").unwrap();
+    tutorial.await_owner("web2", &["web2"]);
+    tutorial.step("client# curl");
+    tutorial.step("web2# hearth status");
+    tutorial.step("web2# hearth timeline");
+
+    tutorial.cluster.lab.power_on("web1").unwrap();
+    tutorial.cluster.start("web1").unwrap();
+    tutorial.await_owner("web2", &NODES);
+    tutorial.step("web2# hearth list");
+    tutorial.step("web2# hearth failback");
+    tutorial.await_owner("web1", &NODES);
+    assert_eq!(tutorial.remaining.next(), None, "this step of the tutorial is not tested");
+}
