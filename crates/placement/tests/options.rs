@@ -4,7 +4,7 @@ use hearth_placement::{Context, Level, Lookup, OptionRow, Support, Values, allow
 use std::fmt::Write as _;
 use std::time::Duration;
 
-const HEADING: &str = "## Option reference\n";
+const HEADING: &str = "# crm options\n";
 const INTRODUCTION: &str = "
 * An **obeyed** option takes effect.
 * A **harmless** option has no effect, and `hearth check` prints a note.
@@ -12,7 +12,7 @@ const INTRODUCTION: &str = "
   `hearth reload` accept no change of the file until it is removed. A refused option of a fence device is an error.
 
 Other meta attributes and operation attributes are passed to the agent, unless they look like a misspelling. Bundles,
-tickets and ACLs are refused together with their options. This section is generated from the option table.
+tickets and ACLs are refused together with their options. This page is generated from the option table.
 ";
 
 fn title(context: Context) -> &'static str {
@@ -41,8 +41,7 @@ fn reference() -> String {
     rows.sort_by_key(|row| row.context);
     let mut text = format!("{HEADING}{INTRODUCTION}");
     for rows in rows.chunk_by(|a, b| a.context == b.context) {
-        write!(text, "\n### {}\n\n| option | value | support |\n| --- | --- | --- |\n", title(rows[0].context))
-            .unwrap();
+        write!(text, "\n## {}\n\n| option | value | support |\n| --- | --- | --- |\n", title(rows[0].context)).unwrap();
         for (at, row) in rows.iter().enumerate() {
             let value = match row.values {
                 Values::Any | Values::Count | Values::Time if rows[..at].iter().any(|it| it.names == row.names) => {
@@ -70,14 +69,12 @@ fn reference() -> String {
 
 #[test]
 fn the_manual_lists_every_option() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/crm.md");
-    let manual = std::fs::read_to_string(path).unwrap();
-    let start = manual.find(HEADING).expect("the manual has the section");
-    let end = manual[start..].find("\n## ").map_or(manual.len(), |at| start + at);
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/crm-options.md");
     if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        return std::fs::write(path, [&manual[..start], &reference(), &manual[end..]].concat()).unwrap();
+        return std::fs::write(path, reference()).unwrap();
     }
-    assert!(manual[start..end] == reference(), "docs/crm.md is out of date: UPDATE_GOLDEN=1 rewrites it");
+    let manual = std::fs::read_to_string(path).unwrap();
+    assert!(manual == reference(), "docs/crm-options.md is out of date: UPDATE_GOLDEN=1 rewrites it");
 }
 
 /// Harm: a row that refuses a value never applies, because an earlier row accepts the value.
