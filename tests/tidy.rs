@@ -739,6 +739,15 @@ fn links_lead_somewhere() {
     none(complaints);
 }
 
+/// Harm: a page is missing from the site that `./run book` builds, and links to it are broken there.
+#[test]
+fn the_book_lists_every_page() {
+    let summary = read("docs/SUMMARY.md");
+    let pages = files().into_iter().filter_map(|path| Some(path.strip_prefix("docs/")?.to_owned()));
+    let missing = pages.filter(|page| page.ends_with(".md") && !summary.contains(&format!("]({page})")));
+    none(missing.filter(|page| page != "SUMMARY.md").map(|page| format!("docs/SUMMARY.md lacks {page}")).collect());
+}
+
 #[test]
 fn comments_name_files_that_are_there() {
     let all = files();
