@@ -1,6 +1,6 @@
 //! Runs docs/tutorial.md on two real daemons, and compares the output that the tutorial and the README show.
 //!
-//! The configuration files and commands come from the page. The lab stands in for the package, systemd and the copying of
+//! The configuration files and commands come from the page. The lab replaces the package, systemd and the copying of
 //! files. `UPDATE_GOLDEN=1` writes the current output into both pages.
 
 use crate::bench::{disks, programs};
@@ -88,10 +88,10 @@ impl Tutorial {
         for node in online {
             let settled = self.cluster.wait(node, TIMEOUT, &format!("{owner} runs the group"), |status| {
                 let is_ready = |name: &str| status.nodes.iter().any(|it| it.name == name && it.state == "active");
-                let links_up = status.nodes.iter().filter(|it| it.online).flat_map(|it| &it.links);
+                let mut links = status.nodes.iter().filter(|it| it.online).flat_map(|it| &it.links);
                 status.nodes.iter().all(|it| it.online == online.contains(&it.name.as_str()))
                     && online.iter().all(|name| is_ready(name))
-                    && links_up.into_iter().all(|link| link.state == "up")
+                    && links.all(|link| link.state == "up")
                     && (online.len() == 1 || status.health == "ok")
                     && status.groups.iter().any(|it| it.state == "started" && it.node.as_deref() == Some(owner))
             });
