@@ -261,3 +261,62 @@ CONF
     within 30 "web1 is promoted" is_promoted web1
     require_one_owner "the migrations"
 }
+
+# set_checks N: makes the checks fail whose bits are set in N, and the others pass.
+set_checks() {
+    local bit=1 flag
+    for flag in web{1,2}/root/root/{dead,slow}; do
+        if (($1 & bit)); then touch "$LAB/$flag"; else rm -f "$LAB/$flag"; fi
+        bit=$((bit * 2))
+    done
+}
+
+owners() { for name in web1 web2; do ! holds $name $FIRST || printf %s $name; done; }
+owners_are() { [ "$(owners)" = "$1" ]; }
+
+# For every combination of a required and a weighted check on two nodes, Hearth chooses the node that keepalived chose.
+scene_keepalived_choices() {
+    hosts "$@" web1 web2
+    local node failed chosen=() order=(1 3 2 6 7 5 4 12 13 15 14 10 11 9 8 0)
+    for node in web1:150 web2:100; do
+        put "${node%:*}" /etc/keepalived/keepalived.conf <<CONF
+global_defs {
+    script_user root
+}
+vrrp_script alive {
+    script "/usr/bin/test ! -e /root/dead"
+}
+vrrp_script fast {
+    script "/usr/bin/test ! -e /root/slow"
+    weight -60
+}
+vrrp_instance shop {
+    interface eth0
+    virtual_router_id 50
+    priority ${node#*:}
+    virtual_ipaddress {
+        $FIRST/24
+    }
+    track_script {
+        alive
+        fast
+    }
+}
+CONF
+        on "${node%:*}" systemctl enable --quiet --now keepalived
+    done
+    within 30 "keepalived has started" owners_are web1
+    for failed in "${order[@]}"; do
+        set_checks "$failed"
+        # keepalived announces no end of an election: this is a check interval and two master-down intervals.
+        sleep 8
+        chosen[failed]=$(owners)
+    done
+    desk migrate --yes web1 web2
+    for failed in "${order[@]}"; do
+        set_checks "$failed"
+        sleep 2
+        within 10 "Hearth chooses '${chosen[failed]}' for the failures $failed" owners_are "${chosen[failed]}"
+        echo "failures $failed: both choose ${chosen[failed]:-no node}"
+    done
+}
