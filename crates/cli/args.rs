@@ -5,18 +5,18 @@ use clap::{Args, CommandFactory, Parser, Subcommand};
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-const AFTER: &str = "Exit codes: 0 done, 1 what was asked is not so, 2 error, 3 usage, 4 no daemon answers, \
-5 refused: no quorum, 6 configuration.\n\
-Called as cl_status, hb_standby, hb_takeover or crm_mon (links to this file) it does what these did.";
+const AFTER: &str = "Exit codes: 0 success, 1 negative result, 2 error, 3 usage error, 4 hearthd is not reachable, 5 \
+    no quorum, 6 configuration error.\nWhen called through a link named cl_status, hb_standby, hb_takeover or \
+    crm_mon, hearth emulates that tool.";
 
-/// Shows and moves what a Hearth cluster runs
+/// Inspect and manage a Hearth cluster
 #[derive(Debug, Parser)]
 #[command(name = "hearth", version, after_help = AFTER, max_term_width = 100, subcommand_required = true)]
 pub(crate) struct Cli {
     /// Control socket of the daemon [default: $HEARTH_SOCKET, else /run/hearth/control]
     #[arg(long, global = true, value_name = "PATH")]
     pub(crate) socket: Option<PathBuf>,
-    /// Run the command on that machine, over your own ssh
+    /// Run the command on this host, using ssh
     #[arg(long = "node", global = true, value_name = "HOST")]
     pub(crate) host: Option<String>,
     #[command(subcommand)]
@@ -79,31 +79,31 @@ pub(crate) fn without_host(mut arguments: Vec<OsString>) -> Vec<OsString> {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Show what runs where, what matters most first
+    /// Show the state of the cluster, its nodes and its resources
     Status(crate::status::StatusOptions),
     /// List the groups with their node, state and standby in a compact table
     List(crate::list::ListOptions),
-    /// Show the cluster on the whole terminal, with keys for everyday orders
+    /// Show a live full-screen view of the cluster, with keys for common commands
     Monitor,
-    /// Serve a page, figures for Prometheus and answers for load balancers; gives no orders
+    /// Serve a status page, Prometheus metrics and health checks for load balancers; read-only
     Web(crate::web::WebOptions),
-    /// Move groups of this node to another one, and wait until they run there
+    /// Move groups away from this node, and wait until they are running on another one
     Standby(MoveOptions),
-    /// Move groups to this node, and wait until they run here
+    /// Move groups to this node, and wait until they are running
     Takeover(MoveOptions),
-    /// Move a resource, group or promoted role to another node, and wait until it runs there
+    /// Move a resource, group or promoted role to another node, and wait until it is running there
     Move(MoveToOptions),
-    /// Move every group to its preferred node, and wait until they run there
+    /// Move every group to its preferred node, and wait until all are running
     Failback(WaitOptions),
-    /// Show what happened, when, and why
+    /// Show the cluster's events and their causes
     Timeline(TimelineOptions),
-    /// Explain why a resource is where it is
+    /// Explain why a resource is running on its node, or why it is stopped
     Why(WhyOptions),
-    /// Show where hearthd would run the resources of a file in crm syntax; needs no daemon
+    /// Show where the resources of a file in crm syntax would run; needs no daemon
     Simulate(crate::simulate::SimulateOptions),
-    /// Explain why a resource of such a file would not run on a node
+    /// Explain why a resource in crm syntax does not run on a given node
     WhyNot(crate::simulate::WhyNotOptions),
-    /// Show or change what is to run in crm syntax, on all nodes at once; translate it
+    /// Show, change or translate the configuration in crm syntax; changes apply to all nodes
     #[command(subcommand)]
     Configure(ConfigureCommand),
     /// Replay a recording of hearthd offline, and show what happened
@@ -112,7 +112,7 @@ pub(crate) enum Command {
     Clear(ClearOptions),
     /// End the quarantine of a node, or clear the failures of a resource
     Release(ReleaseOptions),
-    /// Check the configuration files, and show what they mean; starts nothing
+    /// Check the configuration files and explain them; starts nothing
     Check(CheckOptions),
     /// Check this node's configuration files on all nodes, show the plan, and install them everywhere
     Apply(crate::apply::ApplyOptions),
@@ -125,7 +125,7 @@ pub(crate) enum Command {
     Key(crate::apply::KeyCommand),
     /// Load changed configuration files on this node only; a file with errors changes nothing
     Reload {
-        /// Load them even if they undo a newer change, or replace a running resource by one whose agent is missing here
+        /// Load the files even if they undo a newer change, or replace a running resource by one whose agent is missing here
         #[arg(long)]
         force: bool,
     },
@@ -133,9 +133,9 @@ pub(crate) enum Command {
     Agents(crate::catalog::AgentsOptions),
     /// Fence a lost node now. `hearth fence test NODE` only checks its devices
     Fence(FenceOptions),
-    /// Show virtual servers (LVS) as ipvsadm does, with the state of each real server; drain one
+    /// Show virtual servers (LVS) and the state of their real servers, or drain a real server
     Lvs(crate::lvs::LvsOptions),
-    /// Make this machine a real server behind a virtual address (DR, tunnel); asks no daemon
+    /// Set up this machine as a real server behind a virtual IP (DR or tunnel); needs no daemon
     #[command(subcommand)]
     Realserver(crate::lvs::RealServerCommand),
     /// Prepare or show a shared disk for `stonith disk` or `tiebreaker disk`
@@ -150,11 +150,11 @@ pub(crate) enum Command {
     /// Put a node into standby or back online, add or remove one, or confirm that a lost one is off
     #[command(subcommand)]
     Node(NodeCommand),
-    /// Let monitors and recovery rest while you work on something, or end that
+    /// Turn maintenance mode on or off
     Maintenance(MaintenanceOptions),
-    /// Move a group away and back, and measure what its clients feel
+    /// Move a group away and back, and measure the interruption for its clients
     Drill(crate::drill::DrillOptions),
-    /// What `hearth drill --cable` orders on the node whose cable it is
+    /// The helper that `hearth drill --cable` runs on the node whose interface is disconnected
     #[command(hide = true)]
     Withdraw(crate::drill::WithdrawOptions),
     /// Write one archive for a support case, without keys and passwords
@@ -162,35 +162,35 @@ pub(crate) enum Command {
     /// Translate the configuration of keepalived or Pacemaker; changes nothing on the nodes
     #[command(subcommand)]
     Import(crate::import::ImportCommand),
-    /// Take a running cluster over from keepalived, Heartbeat or Pacemaker without an outage, over your own ssh
+    /// Migrate a running cluster from keepalived, Heartbeat or Pacemaker without an outage, using ssh
     Migrate(crate::migrate::MigrateOptions),
     /// The helper that `hearth migrate` runs on each node
     #[command(hide = true)]
     MigrateNode,
-    /// Make a cluster of machines on which Hearth is installed, over your own ssh
+    /// Create a cluster from machines on which Hearth is installed, using ssh
     Setup(crate::setup::SetupOptions),
-    /// Shut hearthd down on this node, after its groups have moved away; or on all nodes
+    /// Move this node's groups away and shut down hearthd; with --all, stop the whole cluster
     Stop(StopOptions),
-    /// Try Hearth: two nodes on this machine, eleven faults, and how long a client waits in each
+    /// Try Hearth: run two nodes on this machine through eleven faults, and measure each outage
     Demo(crate::demo::DemoOptions),
     /// Print completions for a shell
     Completions {
-        /// Which shell
+        /// The shell to print completions for
         shell: clap_complete::Shell,
     },
     /// Print the manual page, or write all of them to a directory
     Man {
-        /// Directory for man1, man5, man7 and man8, such as /usr/local/share/man; none: hearth(1) on stdout
+        /// Directory for man1, man5, man7 and man8, such as /usr/local/share/man [default: print hearth(1)]
         directory: Option<PathBuf>,
     },
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct WaitOptions {
-    /// Return as soon as it is under way
+    /// Return as soon as the command is accepted
     #[arg(long)]
     pub(crate) no_wait: bool,
-    /// Wait at most so many seconds; the command is still carried out
+    /// Wait at most this many seconds; the command continues after a timeout
     #[arg(long, value_name = "SECONDS", default_value_t = 300, conflicts_with = "no_wait",
           value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) timeout: u64,
@@ -198,7 +198,7 @@ pub(crate) struct WaitOptions {
 
 #[derive(Debug, Args)]
 pub(crate) struct MoveOptions {
-    /// all; local: groups that prefer this node; foreign: groups that prefer another; or groups by name [default: all]
+    /// Groups to move: all, local (those that prefer this node), foreign (the others), or group names [default: all]
     #[arg(value_name = "all|local|foreign|GROUP")]
     pub(crate) which: Vec<String>,
     #[command(flatten)]
@@ -210,9 +210,9 @@ pub(crate) struct MoveToOptions {
     /// Resource, group or clone, or a part of its name
     #[arg(value_name = "RESOURCE", required_unless_present = "from")]
     pub(crate) resource: Option<String>,
-    /// Where to [default: any other node]
+    /// Target node [default: any other node]
     pub(crate) node: Option<String>,
-    /// Everything that runs on that node
+    /// Move everything that is running on this node
     #[arg(long, value_name = "NODE", conflicts_with = "resource")]
     pub(crate) from: Option<String>,
     #[command(flatten)]
@@ -221,13 +221,13 @@ pub(crate) struct MoveToOptions {
 
 #[derive(Debug, Args)]
 pub(crate) struct MaintenanceOptions {
-    /// on: what runs keeps running, and nothing is started, stopped or moved by itself; off: that ends
+    /// In maintenance mode, resources keep running, but Hearth does not monitor, start, stop or move them
     #[arg(value_name = "on|off", value_parser = ["on", "off"], ignore_case = true)]
     pub(crate) switch: String,
     /// Only this group or node [default: everything]
     #[arg(value_name = "GROUP|NODE")]
     pub(crate) name: Option<String>,
-    /// Wait at most so many seconds; the command is still carried out
+    /// Wait at most this many seconds; the command continues after a timeout
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) timeout: u64,
 }
@@ -237,7 +237,7 @@ pub(crate) struct StopOptions {
     /// Stop all nodes. Every resource stops where it is running
     #[arg(long)]
     pub(crate) all: bool,
-    /// Wait at most so many seconds; the command is still carried out
+    /// Wait at most this many seconds; the command continues after a timeout
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) timeout: u64,
 }
@@ -246,10 +246,10 @@ pub(crate) struct StopOptions {
 pub(crate) struct TimelineOptions {
     /// Only events of this resource, group or node
     pub(crate) subject: Option<String>,
-    /// At most so many, the newest
+    /// Show only the newest N events
     #[arg(long, short = 'n', value_name = "N")]
     pub(crate) last: Option<usize>,
-    /// Only events since then: `10m`, `2h 30m`, `14:05`, `2026-11-21T14:05`
+    /// Only events since this time: `10m`, `2h 30m`, `14:05`, `2026-11-21T14:05`
     #[arg(long, value_name = "WHEN")]
     pub(crate) since: Option<String>,
     /// Keep showing new events
@@ -258,34 +258,34 @@ pub(crate) struct TimelineOptions {
     /// Also show protocol detail, such as epochs and probes
     #[arg(long, short)]
     pub(crate) verbose: bool,
-    /// Print one JSON object a line; includes protocol detail
+    /// Print one JSON object per line; includes protocol detail
     #[arg(long, short)]
     pub(crate) json: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct WhyOptions {
-    /// Resource or group, or an unambiguous part of its name [default: what does not run]
+    /// Resource or group, or an unambiguous part of its name [default: the groups that are not running]
     pub(crate) resource: Option<String>,
-    /// Print it as JSON
+    /// Print the explanation as JSON
     #[arg(long, short)]
     pub(crate) json: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct ReplayOptions {
-    /// A recording, or the directory of recordings: its newest run
+    /// A recording, or a directory of recordings, of which the newest run is replayed
     pub(crate) file: PathBuf,
-    /// Stop at a time (`14:05:03.250`, `2026-11-21T14:05:03`) or behind an event by its number
+    /// Stop at a time (`14:05:03.250`, `2026-11-21T14:05:03`) or after the event with this number
     #[arg(long, value_name = "TIME|EVENT")]
     pub(crate) until: Option<String>,
-    /// Go through it by hand; commands come from stdin, `help` lists them
+    /// Step through the recording interactively; commands are read from stdin, and `help` lists them
     #[arg(long, conflicts_with_all = ["compare", "json"])]
     pub(crate) step: bool,
-    /// Check that this version decides as the recorded one did; exit with 1 if not
+    /// Check that this version makes the same decisions as the recorded one; exit with 1 if not
     #[arg(long)]
     pub(crate) compare: bool,
-    /// Print one JSON object a line as `timeline` does; with --compare the verdict as one object
+    /// Print one JSON object per line, as `timeline` does; with --compare, print the result as one object
     #[arg(long, short)]
     pub(crate) json: bool,
 }
@@ -295,26 +295,26 @@ pub(crate) struct CheckOptions {
     /// Directory of ha.cf, haresources and authkeys
     #[arg(long, short, value_name = "DIR", default_value = "/etc/ha.d")]
     pub(crate) directory: PathBuf,
-    /// Print complaints, and what was understood, as JSON
+    /// Print the diagnostics and the parsed configuration as JSON
     #[arg(long, short)]
     pub(crate) json: bool,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct FenceOptions {
-    /// A node that is lost; behind `test`: any other node
+    /// The lost node to fence; after `test`, any node other than this one
     #[arg(value_name = "NODE|test NODE", num_args = 1..=2, required = true)]
     pub(crate) words: Vec<String>,
-    /// Wait at most so many seconds; the command is still carried out
+    /// Wait at most this many seconds; the command continues after a timeout
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) timeout: u64,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DiskCommand {
-    /// Give each node a slot on a disk that all nodes share; refuses one that holds data
+    /// Create a slot for each node on a shared disk; refuses a disk that contains data
     Init(DiskInitOptions),
-    /// Give another node a slot
+    /// Add a slot for another node
     Add {
         /// The disk
         device: PathBuf,
@@ -330,27 +330,27 @@ pub(crate) enum DiskCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct DiskInitOptions {
-    /// The disk, or a partition or volume of it; nothing else may be there
+    /// The disk, partition or volume; it must not be used for anything else
     pub(crate) device: PathBuf,
-    /// Nodes that get a slot [default: those of ha.cf]
+    /// Nodes that get a slot [default: the nodes in ha.cf]
     pub(crate) nodes: Vec<String>,
     /// Directory of ha.cf
     #[arg(long, short, value_name = "DIR", default_value = "/etc/ha.d")]
     pub(crate) directory: PathBuf,
-    /// Overwrite whatever is there
+    /// Overwrite existing data on the disk
     #[arg(long)]
     pub(crate) anyway: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AlertCommand {
-    /// Send a test alert through every `alert` line of this node, and show what each script answered
+    /// Send a test alert through every `alert` line of this node, and show the result of each script
     Test(AlertTestOptions),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct AlertTestOptions {
-    /// Wait at most so many seconds; the scripts keep running
+    /// Wait at most this many seconds; the scripts keep running after a timeout
     #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) timeout: u64,
 }
@@ -377,7 +377,7 @@ pub(crate) struct ResourceOptions {
 pub(crate) struct NodeStandbyOptions {
     /// The node [default: this one]
     pub(crate) node: Option<String>,
-    /// Do it even if no other node is available, so that everything stops
+    /// Proceed even if no other node is available, which stops all resources
     #[arg(long)]
     pub(crate) force: bool,
     #[command(flatten)]
@@ -395,7 +395,7 @@ pub(crate) enum NodeCommand {
     },
     /// Add a node to ha.cf on every node and reload it. Then start hearthd on the new node
     Add(NodeAddOptions),
-    /// Shut a node down, remove it from ha.cf on every other node, and reload that
+    /// Shut a node down, remove it from ha.cf on every other node, and reload the configuration
     Remove(NodeRemoveOptions),
     /// Confirm that a lost node is off, so that its groups fail over (manual fencing)
     ConfirmOff(ConfirmOffOptions),
@@ -403,21 +403,21 @@ pub(crate) enum NodeCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct NodeAddOptions {
-    /// The node, as `uname -n` prints it there
+    /// Name of the new node, as `uname -n` prints it there
     pub(crate) node: String,
-    /// Its address, for each interface that has ucast lines in ha.cf
+    /// Address of the new node, for each interface that has ucast lines in ha.cf
     #[arg(long, value_name = "INTERFACE=ADDRESS")]
     pub(crate) ucast: Vec<String>,
-    /// Bring files and key there over your own ssh, too, and start hearthd
+    /// Also copy the configuration and the key to this host using ssh, and start hearthd there
     #[arg(long, value_name = "HOST")]
     pub(crate) ssh: Option<String>,
-    /// Replace a configuration that is there; its files are kept in /etc/ha.d/old-TIME
+    /// Replace an existing configuration on that host; the old files are kept in /etc/ha.d/old-TIME
     #[arg(long, requires = "ssh")]
     pub(crate) replace: bool,
-    /// Do not ask, even if failover will be weaker afterwards
+    /// Do not ask for confirmation, even if failover will be weaker afterwards
     #[arg(long, short)]
     pub(crate) yes: bool,
-    /// Wait at most so many seconds; the command is still carried out
+    /// Wait at most this many seconds; the command continues after a timeout
     #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) timeout: u64,
 }
@@ -426,22 +426,22 @@ pub(crate) struct NodeAddOptions {
 pub(crate) struct NodeRemoveOptions {
     /// The node
     pub(crate) node: String,
-    /// Do not ask, even if failover will be weaker afterwards
+    /// Do not ask for confirmation, even if failover will be weaker afterwards
     #[arg(long, short)]
     pub(crate) yes: bool,
-    /// Wait at most so many seconds; the command is still carried out
+    /// Wait at most this many seconds; the command continues after a timeout
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) timeout: u64,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct ConfirmOffOptions {
-    /// The node; it must really be off, or its services run twice and shared disks are destroyed
+    /// The node. It must really be off, or its services will run twice and shared disks will be corrupted
     pub(crate) node: String,
-    /// Do not ask whether it is really off
+    /// Do not ask for confirmation
     #[arg(long)]
     pub(crate) yes: bool,
-    /// Wait at most so many seconds; the confirmation itself counts
+    /// Wait at most this many seconds; the confirmation remains valid after a timeout
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) timeout: u64,
 }
@@ -454,6 +454,6 @@ pub(crate) struct ReleaseOptions {
 
 #[derive(Debug, Args)]
 pub(crate) struct ClearOptions {
-    /// Resource or group; none: all
+    /// Resource or group [default: all]
     pub(crate) resource: Option<String>,
 }

@@ -16,7 +16,7 @@ pub(crate) struct AgentsOptions {
     /// Directory of ha.cf
     #[arg(long, short, value_name = "DIR", default_value = "/etc/ha.d")]
     directory: PathBuf,
-    /// Print it as JSON
+    /// Print the result as JSON
     #[arg(long, short)]
     json: bool,
 }

@@ -66,7 +66,7 @@ pub(crate) fn since(text: &str, now: &Zoned) -> Result<u64, String> {
             let yesterday = now.date().yesterday().map_err(|error| error.to_string())?;
             zoned(yesterday.to_datetime(time)).map(|at| millis(&at))
         }
-        Err(_) => Err(format!("`{text}` is no time")),
+        Err(_) => Err(format!("`{text}` is not a valid time or duration")),
     }
 }
 

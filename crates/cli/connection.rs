@@ -34,7 +34,7 @@ impl Connection {
         let stream = connect(path)?;
         stream.set_write_timeout(Some(PATIENCE)).map_err(|error| broken(path, &error))?;
         let mut line = serde_json::to_string(request)
-            .map_err(|error| Trouble::new(Exit::Error, format!("the request cannot be written down: {error}")))?;
+            .map_err(|error| Trouble::new(Exit::Error, format!("cannot encode the request: {error}")))?;
         line.push('\n');
         let mut connection = Connection { stream, path: path.to_owned(), pending: Vec::new() };
         match connection.stream.write_all(line.as_bytes()) {
@@ -68,8 +68,8 @@ impl Connection {
             Line::Nothing => return Ok(Heard::Nothing),
         };
         serde_json::from_slice(&line).map(Heard::Reply).map_err(|error| {
-            Trouble::new(Exit::Error, format!("hearthd gave an answer that hearth cannot read: {error}"))
-                .help("hearth and hearthd are of different versions, or something else listens there:")
+            Trouble::new(Exit::Error, format!("cannot parse the response of hearthd: {error}"))
+                .help("hearth and hearthd are different versions, or another program is listening on the socket")
                 .help(format!("compare `hearth --version` with `hearthd --version`; socket {}", self.path.display()))
         })
     }
@@ -85,7 +85,7 @@ impl Connection {
             }
             searched = self.pending.len();
             if searched > LONGEST_LINE {
-                return Err(Trouble::new(Exit::Error, format!("the answer on {} never ends", self.path.display())));
+                return Err(Trouble::new(Exit::Error, format!("the response on {} is too long", self.path.display())));
             }
             let left = deadline.map(|at| at.saturating_duration_since(Instant::now()));
             if left == Some(Duration::ZERO) {
@@ -107,9 +107,9 @@ impl Connection {
     fn no_answer(&self, waited: Duration) -> Trouble {
         Trouble::new(
             Exit::NoDaemon,
-            format!("no daemon answers on {}: nothing came within {} s", self.path.display(), waited.as_secs()),
+            format!("hearthd did not respond on {} within {} s", self.path.display(), waited.as_secs()),
         )
-        .help("hearthd hangs or is overloaded: see `journalctl -u hearthd`; what it runs may be down")
+        .help("hearthd is hung or overloaded, and its services may be down; see `journalctl -u hearthd`")
         .silent()
     }
 }
@@ -166,9 +166,8 @@ pub(crate) fn ask(path: &Path, request: &Request, within: Duration) -> Result<Re
 
 /// The daemon went away.
 pub(crate) fn closed(path: &Path) -> Trouble {
-    Trouble::new(Exit::NoDaemon, format!("the daemon closed the connection on {}", path.display())).help(
-        "hearthd was stopped or restarted, or refused this user (only root and members of the group haclient may ask)",
-    )
+    Trouble::new(Exit::NoDaemon, format!("hearthd closed the connection on {}", path.display()))
+        .help("hearthd was stopped or restarted, or it refused this user (commands need root or the group haclient)")
 }
 
 pub(crate) fn said(reply: Reply) -> Result<Exit, Trouble> {
@@ -200,8 +199,8 @@ pub(crate) fn misplaced(reply: &Reply) -> Trouble {
             let trouble = Trouble::new(Exit::Error, format!("failed: {reason}"));
             help.iter().fold(trouble, |trouble, line| trouble.help(line.as_str()))
         }
-        _ => Trouble::new(Exit::Error, "the daemon answered another question than was asked")
-            .help("hearth and hearthd are of different versions"),
+        _ => Trouble::new(Exit::Error, "hearthd sent an unexpected response")
+            .help("hearth and hearthd are probably different versions"),
     }
 }
 
@@ -213,12 +212,11 @@ fn connect(path: &Path) -> Result<UnixStream, Trouble> {
     match receiver.recv_timeout(PATIENCE) {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(unreachable(path, &error)),
-        Err(_) => Err(Trouble::new(
-            Exit::NoDaemon,
-            format!("no daemon answers on {}: it accepts no connection", path.display()),
-        )
-        .help("hearthd hangs or is overloaded: see `journalctl -u hearthd`; what it runs may be down")
-        .silent()),
+        Err(_) => {
+            Err(Trouble::new(Exit::NoDaemon, format!("hearthd is not accepting connections on {}", path.display()))
+                .help("hearthd is hung or overloaded, and its services may be down; see `journalctl -u hearthd`")
+                .silent())
+        }
     }
 }
 
@@ -227,21 +225,23 @@ fn unreachable(path: &Path, error: &std::io::Error) -> Trouble {
     match error.kind() {
         ErrorKind::NotFound => {
             Trouble::new(Exit::NoDaemon, format!("hearthd is not running on this node (no socket {path})"))
-                .help("start it: `systemctl start hearthd`; what runs on other nodes: `hearth status` there")
+                .help("start it with `systemctl start hearthd`, or run `hearth status` on another node")
         }
         ErrorKind::ConnectionRefused => Trouble::new(
             Exit::NoDaemon,
             format!("hearthd has died on this node, and nothing restarted it (socket {path})"),
         )
-        .help("start it: `systemctl start hearthd`; why it died: `journalctl -u hearthd`"),
-        ErrorKind::PermissionDenied => Trouble::new(Exit::Error, format!("this user may not ask hearthd ({path})"))
-            .help("use sudo, or join the group haclient"),
-        _ => Trouble::new(Exit::NoDaemon, format!("no daemon answers on {path}: {error}"))
-            .help("if it uses another socket: --socket PATH or HEARTH_SOCKET"),
+        .help("start it with `systemctl start hearthd`; `journalctl -u hearthd` shows why it died"),
+        ErrorKind::PermissionDenied => {
+            Trouble::new(Exit::Error, format!("this user has no permission to connect to hearthd ({path})"))
+                .help("use sudo, or join the group haclient")
+        }
+        _ => Trouble::new(Exit::NoDaemon, format!("cannot connect to hearthd on {path}: {error}"))
+            .help("if hearthd uses another socket, pass --socket PATH or set HEARTH_SOCKET"),
     }
 }
 
 fn broken(path: &Path, error: &std::io::Error) -> Trouble {
-    Trouble::new(Exit::NoDaemon, format!("the connection to the daemon on {} broke: {error}", path.display()))
-        .help("it was stopped or restarted; ask again")
+    Trouble::new(Exit::NoDaemon, format!("the connection to hearthd on {} was lost: {error}", path.display()))
+        .help("hearthd was stopped or restarted; try again")
 }

@@ -9,15 +9,15 @@ use std::ffi::OsString;
 pub(crate) const HELP: &str = "\
 usage: crm [-w] WORDS...
 
-  status                             what runs where
-  configure show [ID]... | edit      resources.crm
-  configure load [update] FILE       put a file in its place, on all nodes
+  status                             show the state of the cluster
+  configure show [ID]... | edit      show or edit resources.crm
+  configure load [update] FILE       replace or update resources.crm on all nodes
   configure primitive | group | clone | ms | location | colocation | order | property WORDS... | delete ID...
   resource start | stop | restart | move | clear | cleanup | maintenance | locate NAME [NODE]
   node standby | online | maintenance | ready | fence [NODE]
   ra list [CLASS [PROVIDER]] | info AGENT
-This is Hearth answering by another cluster's name: each runs the command of Hearth that does it. All else is answered with
-what to type instead.
+Hearth emulates this Pacemaker tool. The commands above run their Hearth equivalents; any other command prints
+what to use instead.
 ";
 
 /// Of its manual page.
@@ -26,8 +26,8 @@ usage: crm_resource [-r NAME] [-N NODE] --move | --cleanup | --list | --why
        crm_resource -r NAME -N NODE [--promoted] --ban | --clear
        crm_resource -r NAME --locate | [--meta] --get-parameter PARAMETER
 
-This is Hearth answering by another cluster's name: each runs the command of Hearth that does it. All else is answered with
-what to type instead.
+Hearth emulates this Pacemaker tool. The commands above run their Hearth equivalents; any other command prints
+what to use instead.
 ";
 
 /// What `crm configure` defines in one line.

@@ -84,8 +84,8 @@ pub(crate) fn of_text(name: String, text: &str) -> Result<File, Trouble> {
         wrong.print(&format!("{}:{line}:{column}", file.name));
     }
     if file.model.units.is_empty() {
-        let wrong = Trouble::new(Exit::Configuration, format!("{} describes no resource", file.name));
-        return Err(wrong.help("a file in crm syntax begins like: primitive www ocf:heartbeat:apache"));
+        let wrong = Trouble::new(Exit::Configuration, format!("{} defines no resources", file.name));
+        return Err(wrong.help("an example of crm syntax: primitive www ocf:heartbeat:apache"));
     }
     let (units, nodes) = (file.model.units.len(), file.assumed.nodes.len());
     if units.saturating_mul(nodes) > MOST {
@@ -107,7 +107,8 @@ fn bytes(path: &Path, name: &str) -> Result<Vec<u8>, Trouble> {
         fs::File::open(path).and_then(|file| file.take(LARGEST + 1).read_to_end(&mut bytes)).map_err(failed)?;
     }
     if bytes.len() as u64 > LARGEST {
-        let text = format!("{name} is larger than {} MiB: this is no configuration of a cluster", LARGEST >> 20);
+        let text =
+            format!("{name} is larger than {} MiB, which is too large for a cluster configuration", LARGEST >> 20);
         return Err(Trouble::new(Exit::Configuration, text));
     }
     Ok(bytes)
@@ -120,7 +121,8 @@ impl File {
         if errors == 0 {
             return Ok(Exit::Done);
         }
-        let text = format!("{} in {}; what was said is about the rest", counted(errors, "error"), self.name);
+        let text =
+            format!("{} in {}; the output covers only the valid definitions", counted(errors, "error"), self.name);
         Err(Trouble::new(Exit::Configuration, text))
     }
 

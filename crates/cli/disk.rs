@@ -35,13 +35,13 @@ fn init(options: &DiskInitOptions) -> Result<Exit, Trouble> {
     }
     slots::init(&options.device, &nodes, options.anyway).map_err(|why| {
         refused(&options.device, &why)
-            .help("take a partition or volume of its own, of half a MiB or more")
-            .help("to overwrite what is there, with hearthd stopped on all machines: hearth disk init --anyway")
+            .help("use a dedicated partition or volume of at least 512 KiB")
+            .help("to overwrite existing data, stop hearthd on all nodes and run `hearth disk init --anyway`")
     })?;
     let names: Vec<&str> = nodes.iter().map(NodeName::as_str).collect();
     let device = options.device.display();
     write_out(&format!(
-        "{device} has slots for {}. In ha.cf of all of them, write `stonith disk {device}` or `tiebreaker disk {device}`\n",
+        "{device} has slots for {}. Add `stonith disk {device}` or `tiebreaker disk {device}` to ha.cf on all of them.\n",
         names.join(", ")
     ))?;
     Ok(Exit::Done)
@@ -50,9 +50,10 @@ fn init(options: &DiskInitOptions) -> Result<Exit, Trouble> {
 /// The nodes of ha.cf, whatever else is wrong with the files.
 fn written(directory: &Path) -> Result<Vec<NodeName>, Trouble> {
     let way = "name the nodes: hearth disk init DEVICE NODE NODE";
-    let no_files = |why: String| Trouble::new(Exit::Error, format!("no nodes are known: {why}")).help(way);
+    let no_files = |why: String| Trouble::new(Exit::Error, format!("cannot determine the nodes: {why}")).help(way);
     let sources = files::read(directory).map_err(|error| no_files(error.to_string()))?;
     let parsed = hearth_config::parse(&sources, &files::System::new(directory));
-    let config = parsed.config.ok_or_else(|| no_files(format!("{} is not in order", directory.display())))?;
+    let config =
+        parsed.config.ok_or_else(|| no_files(format!("the configuration in {} has errors", directory.display())))?;
     Ok(config.cluster.nodes)
 }

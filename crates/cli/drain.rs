@@ -30,10 +30,11 @@ pub(crate) fn weigh(run: &Path, server: &str, weight: Option<u16>) -> Result<Exi
     }
     if done.is_empty() {
         let why =
-            if refused.is_empty() { "no virtual servers are kept on this machine".into() } else { refused.join("\n") };
+            if refused.is_empty() { "no virtual servers are running on this node".into() } else { refused.join("\n") };
         return Err(Trouble::new(Exit::False, why).help("`hearth lvs` lists the servers; use a name from that list"));
     }
-    let text = format!("{}\nOrders count on this machine: give the same one on the other director.", done.join("\n"));
+    let text =
+        format!("{}\nThis applies to this node only. Run the same command on the other director.", done.join("\n"));
     write_out(&(clean_lines(&text) + "\n"))?;
     Ok(Exit::Done)
 }
@@ -49,12 +50,13 @@ pub(crate) fn drain(run: &Path, server: &str, within: Option<Duration>) -> Resul
         let table = listing::table().map_err(|error| Trouble::new(Exit::Error, error.to_string()))?;
         let left = listing::connections(&table, is_it);
         if left == 0 {
-            write_out(&format!("{server} has no connection left.\n"))?;
+            write_out(&format!("{server} has no connections left.\n"))?;
             return Ok(Exit::Done);
         }
         if within.is_some_and(|within| began.elapsed() >= within) {
-            return Err(Trouble::new(Exit::False, format!("{server} still has {left} connections"))
-                .help("it gets no new ones; ask again, or end them on the server itself"));
+            return Err(Trouble::new(Exit::False, format!("{server} still has {left} connections")).help(
+                "it receives no new connections; run the command again to keep waiting, or close them on the server",
+            ));
         }
         std::thread::sleep(LOOK_AGAIN);
     }

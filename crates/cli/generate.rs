@@ -26,13 +26,13 @@ pub(crate) fn man(directory: Option<&Path>) -> Result<Exit, Trouble> {
         let mut page = Vec::new();
         clap_mangen::Man::new(Cli::command())
             .render(&mut page)
-            .map_err(|error| Trouble::new(Exit::Error, format!("the manual page cannot be made: {error}")))?;
+            .map_err(|error| Trouble::new(Exit::Error, format!("cannot generate the manual page: {error}")))?;
         write_out(&String::from_utf8_lossy(&page))?;
         return Ok(Exit::Done);
     };
     let failed = |error: std::io::Error| {
         Trouble::new(Exit::Error, format!("cannot write manual pages into {}: {error}", directory.display()))
-            .help("name a folder that you may write to")
+            .help("choose a writable directory")
     };
     let folder = |section: u8| directory.join(format!("man{section}"));
     [1, 5, 7, 8].into_iter().try_for_each(|section| std::fs::create_dir_all(folder(section))).map_err(failed)?;

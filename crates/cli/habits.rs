@@ -102,7 +102,7 @@ const TABLE: &[(&[&str], &str)] = &[
     (&["why"], "`hearth why {}`"),
     (&["resource", "create"], EDIT),
     (&["resource", "delete"], EDIT),
-    (&["resource", "fail"], "a monitor that fails: Hearth recovers a resource only after that"),
+    (&["resource", "fail"], "a failing monitor: Hearth recovers a resource only after its monitor fails"),
     (&["simulate"], "`hearth configure diff FILE` for the effect of a change, or `hearth simulate`"),
     (&["scores"], "`hearth why-not NAME NODE`"),
     (&["resource", "list"], "`hearth list`"),
@@ -130,12 +130,12 @@ const TABLE: &[(&[&str], &str)] = &[
     (&["status"], "`hearth status`"),
     (&["state"], "`hearth status`"),
     (&["health"], "`hearth status --exit-code`"),
-    (&["alerts"], "`hearth timeline` for what happened; `hearth alert test` tries the programs that are called"),
+    (&["alerts"], "`hearth timeline` for past events; `hearth alert test` tests the alert programs"),
     (&["events"], "`hearth timeline`"),
     (&["log"], "`hearth timeline`, or `journalctl -u hearthd`"),
     (&["logs"], "`hearth timeline`, or `journalctl -u hearthd`"),
-    (&["failover"], "`hearth standby` on the node that should give its groups away"),
-    (&["switchover"], "`hearth standby` on the node that should give its groups away"),
+    (&["failover"], "`hearth standby` on the node whose groups should move away"),
+    (&["switchover"], "`hearth standby` on the node whose groups should move away"),
 ];
 
 /// Options of `crm_resource`, `stonith_admin`, `crm_node` and `crm_standby`, as words of the table.

@@ -13,7 +13,7 @@ use std::path::Path;
 
 #[derive(Debug, Args)]
 pub(crate) struct ListOptions {
-    /// Print it as JSON
+    /// Print the list as JSON
     #[arg(long, short)]
     json: bool,
 }

@@ -16,38 +16,38 @@ use std::time::Duration;
 pub(crate) struct LvsOptions {
     #[command(subcommand)]
     pub(crate) command: Option<LvsCommand>,
-    /// Connections, packets and bytes since the begin
+    /// Show the total connections, packets and bytes
     #[arg(long, conflicts_with_all = ["rate", "save", "json"])]
     pub(crate) stats: bool,
-    /// The same for each second
+    /// Show connections, packets and bytes per second
     #[arg(long, conflicts_with_all = ["save", "json"])]
     pub(crate) rate: bool,
-    /// Print it as `ipvsadm -R` reads it
+    /// Print the table in the format that `ipvsadm -R` reads
     #[arg(long, conflicts_with = "json")]
     pub(crate) save: bool,
-    /// Print what is known of each real server as JSON
+    /// Print the state of each real server as JSON
     #[arg(long, short)]
     pub(crate) json: bool,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum LvsCommand {
-    /// Give a real server no new connections, and wait until it has none left
+    /// Stop sending new connections to a real server, and wait until it has none left
     Drain {
         /// ADDRESS, or ADDRESS:PORT
         server: String,
-        /// Wait at most so many seconds; it stays drained
+        /// Wait at most this many seconds; the server stays drained after a timeout
         #[arg(long, value_name = "SECONDS")]
         within: Option<u64>,
     },
-    /// Give it connections again, as the file says
+    /// Send connections to a real server again, with its configured weight
     Enable {
         /// ADDRESS, or ADDRESS:PORT
         server: String,
     },
-    /// Run a command on one real server after the other, each drained before and taken back when it answers again
+    /// Run a command on each real server in turn: drain it first, and enable it again once it responds
     Roll(RollOptions),
-    /// Give it another share than the file says
+    /// Override the configured weight of a real server
     Weight {
         /// ADDRESS, or ADDRESS:PORT
         server: String,
@@ -58,27 +58,27 @@ pub(crate) enum LvsCommand {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RealServerCommand {
-    /// Put virtual addresses on lo, and keep the wire from hearing of them
+    /// Add virtual IPs to lo, without announcing them on the network
     Start {
-        /// The virtual addresses
+        /// The virtual IPs
         #[arg(required = true)]
         addresses: Vec<IpAddr>,
-        /// Take packets out of tunnels too
+        /// Also accept tunnelled packets
         #[arg(long)]
         tunnel: bool,
     },
-    /// Take virtual addresses off lo
+    /// Remove virtual IPs from lo
     Stop {
-        /// The virtual addresses
+        /// The virtual IPs
         #[arg(required = true)]
         addresses: Vec<IpAddr>,
     },
-    /// Say what keeps this machine from being a real server; exit with 1 if anything does
+    /// Check that this machine is set up as a real server; list any problems and exit with 1
     Check {
-        /// The virtual addresses
+        /// The virtual IPs
         #[arg(required = true)]
         addresses: Vec<IpAddr>,
-        /// Packets come in tunnels
+        /// Also check the setup for tunnelled packets
         #[arg(long)]
         tunnel: bool,
     },
@@ -110,7 +110,7 @@ fn show(run: &Path, options: &LvsOptions) -> Result<Exit, Trouble> {
         return Ok(Exit::Done);
     }
     let table = listing::table().map_err(|error| {
-        Trouble::new(Exit::Error, format!("the kernel's table of virtual servers cannot be read: {error}"))
+        Trouble::new(Exit::Error, format!("cannot read the kernel's virtual server table: {error}"))
             .help("run it as root, on a machine whose kernel has ip_vs")
     })?;
     if options.save {
@@ -130,7 +130,10 @@ fn show(run: &Path, options: &LvsOptions) -> Result<Exit, Trouble> {
         if view.owns || view.virtual_servers.is_empty() {
             continue;
         }
-        text += &format!("\n{}: another machine has its addresses; from here its real servers are:\n", view.file);
+        text += &format!(
+            "\n{}: its virtual IPs are on another node; its real servers, as checked from this node:\n",
+            view.file
+        );
         for one in &view.virtual_servers {
             text += &format!("  {} {}\n", one.service, one.scheduler);
             for real in &one.real_servers {
@@ -156,7 +159,7 @@ pub(crate) fn real(command: &RealServerCommand) -> Result<Exit, Trouble> {
             if !wrong.is_empty() {
                 return Err(Trouble::new(Exit::False, wrong.join("\n")));
             }
-            write_out("This machine can be a real server of these addresses.\n")?;
+            write_out("This machine is ready to be a real server for these addresses.\n")?;
         }
     }
     Ok(Exit::Done)

@@ -116,8 +116,8 @@ fn nobody_to_ask_about(known: &[NodeView], node: &str) -> Result<(), Trouble> {
         Some(_) => Ok(()),
         None => {
             let names = known.iter().map(|known| known.name.as_str()).collect::<Vec<_>>().join(", ");
-            let trouble = Trouble::new(Exit::Error, format!("there is no node {node}; there are: {names}"));
-            Err(trouble.help("one that was taken out of ha.cf and is still in the way: add --yes"))
+            let trouble = Trouble::new(Exit::Error, format!("there is no node {node}; the nodes are: {names}"));
+            Err(trouble.help("if the node was removed from ha.cf and still blocks resources, add --yes"))
         }
     }
 }
@@ -130,8 +130,9 @@ pub(crate) fn confirm_off(socket: &Path, options: &ConfirmOffOptions) -> Result<
             nobody_to_ask_about(&status.nodes, &node)?;
         }
         let text = format!(
-            "Is {node} really switched off? Its groups start elsewhere at once. If it still runs, shared disks are destroyed and \
-             addresses answer twice.\nType yes if you have checked that it is off: "
+            "Is {node} really powered off? Its groups will start on another node at once. If it is still running, \
+             shared disks will be corrupted and two nodes will use the same addresses.\nType yes if you have checked \
+             that it is off: "
         );
         write_out(&text)?;
         let mut answer = String::new();
@@ -163,7 +164,7 @@ pub(crate) fn which(words: &[String]) -> Result<Which, Trouble> {
         [word] if word == "foreign" => Ok(Which::Foreign),
         names => match names.iter().find(|name| matches!(name.as_str(), "all" | "local" | "foreign")) {
             None => Ok(Which::Groups(names.to_vec())),
-            Some(word) => Err(Trouble::new(Exit::Usage, format!("`{word}` cannot stand beside names of groups"))
+            Some(word) => Err(Trouble::new(Exit::Usage, format!("`{word}` cannot be combined with group names"))
                 .help("`hearth status` lists the groups")),
         },
     }
@@ -197,10 +198,12 @@ pub(crate) fn given(socket: &Path, request: &Request, within: Duration) -> Resul
         Heard::Reply(reply) => Ok(reply),
         Heard::Closed => Err(closed(socket)),
         Heard::Nothing => {
-            let text =
-                format!("not finished within {} s; the order stands and may still be carried out", within.as_secs());
+            let text = format!(
+                "not finished within {} s; the command remains in effect and may still complete",
+                within.as_secs()
+            );
             Err(Trouble::new(Exit::Error, text)
-                .help("`hearth status` shows how far it is, `hearth timeline --follow` what happens"))
+                .help("follow its progress with `hearth status` or `hearth timeline --follow`"))
         }
     }
 }

@@ -19,16 +19,16 @@ const STEADY: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 pub(crate) struct RollOptions {
-    /// Only these real servers, by address; else all
+    /// Only the real servers with these addresses [default: all]
     #[arg(long, value_name = "ADDRESS")]
     only: Vec<String>,
-    /// What reaches a real server; gets its address and the command
+    /// Program that connects to a real server; it is called with the address and the command
     #[arg(long, value_name = "PROGRAM", default_value = "ssh")]
     via: String,
-    /// How long the connections of a server, and then its return, may take
+    /// Time limit for draining a server, and again for its return
     #[arg(long, value_name = "SECONDS", default_value_t = 300)]
     within: u64,
-    /// What to run there
+    /// The command to run on each real server
     #[arg(last = true, required = true)]
     command: Vec<String>,
 }
@@ -39,13 +39,13 @@ pub(crate) fn run(run: &Path, options: &RollOptions) -> Result<Exit, Trouble> {
     let all: BTreeSet<String> = reals(&known).map(|real| host(&real.address)).collect();
     if let Some(name) = options.only.iter().find(|name| !all.contains(*name)) {
         return Err(Trouble::new(Exit::Usage, format!("there is no real server {name} here"))
-            .help("`hearth lvs` shows them, on the machine that has the virtual address"));
+            .help("`hearth lvs` lists them; run it on the node that has the virtual IP"));
     }
     let chosen: Vec<&String> =
         all.iter().filter(|name| options.only.is_empty() || options.only.contains(name)).collect();
     if chosen.is_empty() {
-        return Err(Trouble::new(Exit::False, "this machine has no virtual servers now")
-            .help("run it on the machine that has the virtual address"));
+        return Err(Trouble::new(Exit::False, "no virtual servers are active on this node")
+            .help("run the command on the node that has the virtual IP"));
     }
     for server in &chosen {
         one(run, server, options)?;
@@ -70,21 +70,23 @@ fn host(address: &str) -> String {
 fn one(run: &Path, server: &str, options: &RollOptions) -> Result<(), Trouble> {
     let within = Duration::from_secs(options.within);
     if let Some(service) = needed_by(&owned(run), server) {
-        return Err(Trouble::new(Exit::False, format!("{server} is the last real server of {service} that answers"))
-            .help("nothing was done there; bring the others back first"));
+        return Err(Trouble::new(Exit::False, format!("{server} is the last working real server of {service}"))
+            .help("the command was not run on it; restore the other real servers first"));
     }
     if let Err(trouble) = drain(run, server, Some(within)) {
         weigh(run, server, None)?;
-        return Err(trouble.help("nothing was done there, and it gets connections again; give --within more time"));
+        return Err(
+            trouble.help("the command was not run on it, and it receives connections again; try a longer --within")
+        );
     }
     write_out(&(clean_lines(&format!("{server}: {}", options.command.join(" "))) + "\n"))?;
     let mut words = options.via.split_whitespace();
     let ended = Command::new(words.next().unwrap_or("ssh")).args(words).arg(server).args(&options.command).status();
-    let stays = "it stays without new connections; when it is good: hearth lvs enable";
+    let stays = "it remains drained; once it is fixed, run: hearth lvs enable";
     match ended {
         Ok(status) if status.success() => {}
         Ok(status) => {
-            let text = format!("the command ended with {status} on {server}; the next ones were left alone");
+            let text = format!("the command failed on {server} ({status}); the remaining servers were skipped");
             return Err(Trouble::new(Exit::False, text).help(format!("{stays} {server}")));
         }
         Err(error) => {
@@ -95,7 +97,8 @@ fn one(run: &Path, server: &str, options: &RollOptions) -> Result<(), Trouble> {
     let (until, mut good_since) = (Instant::now() + within + STEADY, None);
     while good_since.is_none_or(|since: Instant| since.elapsed() < STEADY) {
         if Instant::now() > until {
-            let text = format!("{server} did not come back within {} s; the next ones were left alone", options.within);
+            let text =
+                format!("{server} did not come back within {} s; the remaining servers were skipped", options.within);
             return Err(Trouble::new(Exit::False, text).help(format!("{stays} {server}")));
         }
         std::thread::sleep(LOOK_AGAIN);

@@ -13,22 +13,22 @@ use std::path::{Path, PathBuf};
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct StatusOptions {
-    /// Print it as JSON; with --watch one line each time
+    /// Print the status as JSON; with --watch, one line per change
     #[arg(long, short)]
     pub(crate) json: bool,
-    /// Show it again at each change
+    /// Show the status again whenever it changes
     #[arg(long, short)]
     pub(crate) watch: bool,
-    /// Show only what is not as it should be
+    /// Show only problems
     #[arg(long, short, conflicts_with = "json")]
     pub(crate) failed: bool,
-    /// Exit with 0 if all is well, 1 if degraded, 2 if something that should run does not
+    /// Exit with 0 if the cluster is healthy, 1 if it is degraded, 2 if a resource that should be running is not
     #[arg(long, conflicts_with = "watch")]
     pub(crate) exit_code: bool,
-    /// Show one line for each cluster of a list, worst first; asks them over your own ssh
+    /// Show one line for each cluster in a list, worst first; queries them using ssh
     #[arg(long, conflicts_with_all = ["watch", "failed"])]
     pub(crate) all_clusters: bool,
-    /// That list [default: ~/.config/hearth/clusters, else /etc/ha.d/clusters]
+    /// File with the list of clusters [default: ~/.config/hearth/clusters, else /etc/ha.d/clusters]
     #[arg(long, value_name = "FILE", requires = "all_clusters")]
     pub(crate) clusters: Option<PathBuf>,
 }
@@ -88,7 +88,7 @@ fn shown(status: &Status, options: &StatusOptions, look: &Look) -> Result<String
     }
     let text = if options.watch { serde_json::to_string(status) } else { serde_json::to_string_pretty(status) };
     text.map(|text| text + "\n")
-        .map_err(|error| Trouble::new(Exit::Error, format!("cannot be written as JSON: {error}")))
+        .map_err(|error| Trouble::new(Exit::Error, format!("cannot encode the output as JSON: {error}")))
 }
 
 fn health_exit(status: &Status) -> Exit {

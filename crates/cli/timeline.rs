@@ -131,7 +131,7 @@ pub(crate) fn json_lines(events: &[TimelineEvent]) -> Result<String, Trouble> {
     let mut text = String::new();
     for event in events {
         let line = serde_json::to_string(event)
-            .map_err(|error| Trouble::new(Exit::Error, format!("cannot be written as JSON: {error}")))?;
+            .map_err(|error| Trouble::new(Exit::Error, format!("cannot encode the output as JSON: {error}")))?;
         text.push_str(&line);
         text.push('\n');
     }

@@ -17,7 +17,7 @@ pub(crate) fn run(socket: &Path, options: &WhyOptions, look: &Look) -> Result<Ex
     };
     let text = if options.json {
         let json = serde_json::to_string_pretty(&why)
-            .map_err(|error| Trouble::new(Exit::Error, format!("cannot be written as JSON: {error}")))?;
+            .map_err(|error| Trouble::new(Exit::Error, format!("cannot encode the output as JSON: {error}")))?;
         json + "\n"
     } else {
         drawn(&why, look)
@@ -31,7 +31,7 @@ fn most_urgent(socket: &Path) -> Result<String, Trouble> {
     let groups = crate::status::fetch(socket, PATIENCE)?.groups;
     match (groups.iter().find(|group| group.is_down()), &groups[..]) {
         (Some(group), _) | (None, [group]) => Ok(group.id.clone()),
-        (None, []) => Err(Trouble::new(Exit::Error, "no group is configured")),
+        (None, []) => Err(Trouble::new(Exit::Error, "no groups are configured")),
         (None, [first, ..]) => Err(Trouble::new(Exit::Usage, "every group is running, so name the one to explain")
             .help(format!("for example: hearth why {}", first.id))),
     }
@@ -56,7 +56,7 @@ pub(crate) fn drawn(why: &Why, look: &Look) -> String {
     let mut history = why.history.clone();
     DetailFilter::default().apply(&mut history);
     if !history.is_empty() {
-        page.heading("What led here:");
+        page.heading("Related events:");
     }
     page.text().to_owned() + &Drawing::default().draw(&history, 0, look)
 }

@@ -103,7 +103,7 @@ fn attribute(socket: &Path, given: &Given, usual: &str) -> Answer {
             let set = given.value("set-name").unwrap_or(USUAL_SET).to_owned();
             ("crm_config", AttributeOf::Set { set })
         }
-        Some(other) => return Err(usage(format!("{other} is not kept here"))),
+        Some(other) => return Err(usage(format!("{other} is not supported by Hearth"))),
     };
     if let Some(value) = given.value("update") {
         refuse_without_effect(&of, &name)?;
@@ -223,12 +223,12 @@ pub(super) fn attrd_updater(socket: &Path, arguments: &[String]) -> Answer {
 /// A time as Pacemaker writes it: seconds, or with a unit.
 fn span(text: &str) -> Result<Duration, String> {
     let digits = text.trim_end_matches(|letter: char| !letter.is_ascii_digit());
-    let number: u64 = digits.parse().map_err(|_| format!("{text} is not a time"))?;
+    let number: u64 = digits.parse().map_err(|_| format!("{text} is not a valid duration"))?;
     match text[digits.len()..].trim() {
         "" | "s" | "sec" => Ok(Duration::from_secs(number)),
         "ms" | "msec" => Ok(Duration::from_millis(number)),
         "m" | "min" => Ok(Duration::from_secs(number.saturating_mul(60))),
         "h" | "hr" => Ok(Duration::from_secs(number.saturating_mul(3600))),
-        _ => Err(format!("{text} is not a time")),
+        _ => Err(format!("{text} is not a valid duration")),
     }
 }

@@ -35,7 +35,7 @@ pub(super) fn fence(socket: &Path) -> Answer {
     let number = |name: &str| told.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('=')?.parse().ok());
     let (id, lost_s): (u64, u64) = number("node").zip(number("fail_time")).ok_or_else(|| {
         usage(
-            "this is for `fence_all` in dlm.conf: node=ID and fail_time=SECONDS are missing on the standard input"
+            "this command is meant for `fence_all` in dlm.conf; it needs node=ID and fail_time=SECONDS on standard input"
                 .to_owned(),
         )
     })?;
@@ -43,7 +43,7 @@ pub(super) fn fence(socket: &Path) -> Answer {
     loop {
         let status = patiently(Duration::MAX, || status(socket))?;
         let node = node_named(&status, &name).filter(|node| !node.local);
-        let node = node.ok_or_else(|| (format!("{name} is no other node of this cluster"), FAILED))?;
+        let node = node.ok_or_else(|| (format!("{name} is not a peer of this node"), FAILED))?;
         match way(&status, node, lost_s * SECOND_MS) {
             Way::Fenced => return Ok(String::new()),
             Way::Wait => std::thread::sleep(LOOK),

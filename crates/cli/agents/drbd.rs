@@ -40,7 +40,8 @@ impl Call {
     fn from_environment() -> Result<Call, Failure> {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
         let node = |id: u32| variable(&format!("DRBD_NODE_ID_{id}"));
-        let missing = |what: &str| usage(format!("this is for `handlers` of drbd.conf: {what} is not set"));
+        let missing =
+            |what: &str| usage(format!("this command is meant for `handlers` in drbd.conf; {what} is not set"));
         let resource = variable("DRBD_RESOURCE").ok_or_else(|| missing("DRBD_RESOURCE"))?;
         let nodes: Vec<String> = (0..NODE_IDS).filter_map(node).collect();
         let peers = match (variable("DRBD_PEER_NODE_ID"), variable("DRBD_PEER").or_else(|| variable("DRBD_PEERS"))) {

@@ -68,7 +68,7 @@ pub(super) fn run(cluster: &Cluster<'_>, goal: Goal, options: &ChangeOptions) ->
     let mut installed = None;
     if !options.dry_run {
         if !options.yes && !confirmed(true)? {
-            return Err(Trouble::new(Exit::False, "not confirmed: nothing was changed").help("in a script: --yes"));
+            return Err(Trouble::new(Exit::False, "not confirmed: nothing was changed").help("in a script, add --yes"));
         }
         installed = Some(install(cluster, &change, Duration::from_secs(options.timeout))?);
     }
@@ -193,8 +193,9 @@ fn refuse_risks(checks: &[(&str, FileCheck)], is_rollback: bool) -> Result<(), T
     let mut missing = checks.iter().filter_map(|(_, check)| check.missing.as_ref());
     let first = missing.next().into_iter().flatten();
     if let Some(resource) = first.into_iter().find(|id| missing.clone().all(|others| others.contains(id))) {
-        let text =
-            format!("no online node has the agent of {resource}, and a running resource would be stopped for it");
+        let text = format!(
+            "no online node has the agent of {resource}, so this change would stop a running resource and could not replace it"
+        );
         return refusal(text, "correct the name or install the agent".to_owned());
     }
     let mut failing =

@@ -80,7 +80,10 @@ impl Cluster<'_> {
 }
 
 pub(super) fn unexpected(node: &str) -> Trouble {
-    Trouble::new(Exit::Error, format!("hearthd on {node} gave an unexpected answer; is it of another version?"))
+    Trouble::new(
+        Exit::Error,
+        format!("hearthd on {node} sent an unexpected response; check that it is the same version"),
+    )
 }
 
 /// Calls `attempt` until its inner result is `Ok`, or `within` has passed. Returns the last inner result.

@@ -110,8 +110,9 @@ impl Committer<'_> {
         }
         if Cluster::open(cluster.socket, false)?.history.versions.iter().all(|version| version.id != id) {
             let trouble = Trouble::new(Exit::Error, "another change was applied meanwhile, so this one was not");
-            return Err(trouble
-                .help("see `hearth history`; files that it has replaced are in /var/lib/hearth/versions/replaced"));
+            return Err(
+                trouble.help("see `hearth history`; the replaced files are in /var/lib/hearth/versions/replaced")
+            );
         }
         self.latest = number;
         cluster.nodes().filter(|_| kind.is_installed()).try_for_each(|node| self.await_installed(node, id))
@@ -120,7 +121,7 @@ impl Committer<'_> {
     fn await_installed(&self, node: &str, id: u64) -> Result<(), Trouble> {
         let progress = || match self.cluster.try_on(node, FileOperation::Progress(id))? {
             Ok(FileResult::Progress(Progress::Installed)) => Ok(Ok(())),
-            Ok(FileResult::Progress(Progress::Pending)) => Ok(Err("it has not begun".to_owned())),
+            Ok(FileResult::Progress(Progress::Pending)) => Ok(Err("the installation has not begun".to_owned())),
             Ok(FileResult::Progress(Progress::Failed(reason))) | Err(reason) => Ok(Err(reason)),
             Ok(_) => Err(unexpected(node)),
         };

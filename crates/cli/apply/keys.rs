@@ -28,8 +28,9 @@ pub(crate) fn key(socket: &Path, KeyCommand::Rotate: &KeyCommand) -> Result<Exit
         used.extend(numbers);
         encrypts |= is_encrypting;
     }
-    let full =
-        || Trouble::new(Exit::Configuration, "authkeys has no free number").help("remove an unused key on every node");
+    let full = || {
+        Trouble::new(Exit::Configuration, "authkeys has no free key number").help("remove an unused key on every node")
+    };
     let number = NUMBERS.into_iter().find(|number| !used.contains(number)).ok_or_else(full)?;
     let bytes: [u8; 32] = hearth_runtime::random_bytes().map_err(|error| Trouble::new(Exit::Error, error))?;
     let secret = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

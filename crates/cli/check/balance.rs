@@ -45,13 +45,13 @@ impl Found {
             return page.line(Tone::Bad, &format!("  * {}: not used, it has errors", self.name));
         };
         for server in &balancer.servers {
-            let kept = server.persistence.map(|span| format!(", a client stays for {span} s")).unwrap_or_default();
-            page.put(&format!("  * {} by {}{kept} ({})", server.service, server.scheduler, self.name)).end();
+            let kept = server.persistence.map(|span| format!(", persistent for {span} s")).unwrap_or_default();
+            page.put(&format!("  * {}, scheduler {}{kept} ({})", server.service, server.scheduler, self.name)).end();
             for real in &server.servers {
                 let pace = real.check.pace;
                 let looked = match &real.check.question {
                     question @ (Question::Nothing | Question::Off) => question.to_string(),
-                    question => format!("{question}, every {:?}, out after {}", pace.every, pace.fall),
+                    question => format!("{question}, every {:?}, fall {}", pace.every, pace.fall),
                 };
                 page.put(&format!(
                     "      {:<24} {:<7} {:<5} {looked}",
@@ -62,8 +62,12 @@ impl Found {
                 .end();
             }
             if let Some(last) = &server.fallback {
-                page.put(&format!("      {:<24} {:<7} while none of them can", last.address.to_string(), last.method))
-                    .end();
+                page.put(&format!(
+                    "      {:<24} {:<7} fallback if no real server is available",
+                    last.address.to_string(),
+                    last.method
+                ))
+                .end();
             }
         }
     }

@@ -49,7 +49,7 @@ pub(super) fn outcomes(config: &Config, forecast: &Forecast<'_>) -> Vec<Outcome>
     let permits = &cluster.permits;
     let alone = permits.tiebreaker_ping || permits.unfenced || cluster.tiebreaker_disk.is_some();
     if cluster.nodes.len() == 2 && !alone && !cluster.fencing.is_configured() {
-        let text = "not taken over: a person has to say that it is off (hearth node confirm-off)".to_owned();
+        let text = "no failover until an operator confirms that the node is off (hearth node confirm-off)".to_owned();
         let fault = Fault::OwnerOffFrozenOrCut;
         lines.insert(1, Outcome { fault, text, served: false, groups: Vec::new() });
     }
@@ -72,7 +72,7 @@ fn without_pinned(config: &Config, forecast: &Forecast<'_>, outcomes: Vec<Outcom
             lines.push(outcome);
             continue;
         }
-        let (fault, text) = (outcome.fault, "not taken over: no other node may run it".to_owned());
+        let (fault, text) = (outcome.fault, "no failover: no other node is allowed to run the group".to_owned());
         if !moving.is_empty() {
             lines.push(Outcome { groups: moving, ..outcome });
         }
@@ -117,7 +117,7 @@ fn exception(cluster: &ClusterConfig, fault: Fault) -> Option<(Concerns, Rest)> 
         2 if cluster.tiebreaker_disk.is_some() => Some((without_mounts, by_proof(cluster))),
         // A kernel that lives answers for its machine: what it has mounted is mounted (permit `unfenced`).
         2 => {
-            let text = "not taken over: that machine still has the disk; start hearthd there, or turn it off";
+            let text = "no failover: that node still holds the disk lock; start hearthd there, or power it off";
             Some((without_mounts, Rest::Waits(text.to_owned(), false)))
         }
         _ => None,
@@ -137,13 +137,13 @@ fn by_proof(cluster: &ClusterConfig) -> Rest {
     match &cluster.watchdog {
         Some(watchdog) => {
             let proof = by_any_clock(cluster.timing.lease() + watchdog.timeout * TIMES) + Duration::from_secs(1);
-            let text = "if that machine has a hardware watchdog, which has reset it by then; later with iTCO_wdt or the \
-                        SBSA watchdog";
+            let text = "provided that a hardware watchdog has reset that node by then; longer with iTCO_wdt or the \
+                SBSA watchdog";
             Rest::Waits(format!("about {}, {text}", bound(proof)), true)
         }
         None => {
-            let text = "not taken over: nothing proves that it has stopped there; start that machine again, or `hearth node \
-                        confirm-off` when it is off";
+            let text = "no failover: nothing proves that the resources have stopped; restart that node, or run \
+                `hearth node confirm-off` once it is off";
             Rest::Waits(text.to_owned(), false)
         }
     }

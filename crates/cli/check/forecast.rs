@@ -139,7 +139,7 @@ impl<'a> Forecast<'a> {
         } else if fails_back {
             text += &format!("; moves back when {} returns", names[first]);
         } else if second.is_some() {
-            text += &format!("; stays there when {} returns", names[first]);
+            text += &format!("; does not move back when {} returns", names[first]);
         }
         Home { nodes, fails_back, is_pinned: second.is_none() && self.eligible.len() > 1, text }
     }

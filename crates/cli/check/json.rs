@@ -44,7 +44,7 @@ pub(super) fn text(
     });
     serde_json::to_string_pretty(&value)
         .map(|text| text + "\n")
-        .map_err(|error| Trouble::new(Exit::Error, format!("cannot be written as JSON: {error}")))
+        .map_err(|error| Trouble::new(Exit::Error, format!("cannot encode the output as JSON: {error}")))
 }
 
 fn list(cluster: Option<&ClusterConfig>, of: impl Fn(&ClusterConfig) -> Vec<Value>) -> Vec<Value> {

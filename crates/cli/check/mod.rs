@@ -23,8 +23,8 @@ pub(crate) fn run(options: &CheckOptions, look: &Look) -> Result<Exit, Trouble> 
     let directory = &options.directory;
     let sources = files::read(directory).map_err(|error| {
         Trouble::new(Exit::Configuration, format!("cannot read {error}"))
-            .help("ha.cf, haresources and authkeys must be files that you may read: run it as root")
-            .help("another folder: hearth check -d DIR")
+            .help("ha.cf, haresources and authkeys must be readable files; run the command as root")
+            .help("to check another directory, run `hearth check -d DIR`")
     })?;
     let mut parsed = hearth_config::parse(&sources, &files::System::new(directory));
     if let Some(config) = &mut parsed.config {
@@ -45,7 +45,7 @@ pub(crate) fn run(options: &CheckOptions, look: &Look) -> Result<Exit, Trouble> 
         let errors = counted(of(&parsed.complaints, Level::Error), "error");
         return Err(Trouble::new(
             Exit::Configuration,
-            format!("{errors} in {}; hearthd would not start with it", directory.display()),
+            format!("{errors} in {}; hearthd would not start with this configuration", directory.display()),
         ));
     };
     // The cluster starts without it; what it was to serve does not.
@@ -55,7 +55,7 @@ pub(crate) fn run(options: &CheckOptions, look: &Look) -> Result<Exit, Trouble> 
         let errors = counted(errors, "error");
         return Err(Trouble::new(
             Exit::Configuration,
-            format!("{errors} in files of virtual servers; those would not start"),
+            format!("{errors} in the virtual server files; those virtual servers would not start"),
         ));
     }
     if options.json {
@@ -83,7 +83,7 @@ fn in_order(
     let warnings = of(complaints, Level::Warning) + others;
     let but = if warnings > 0 { format!(", with {}", counted(warnings, "warning")) } else { String::new() };
     let tone = if warnings > 0 { Tone::Warn } else { Tone::Good };
-    page.line(tone, &format!("{} is in order{but}.", directory.display()));
+    page.line(tone, &format!("The configuration in {} is valid{but}.", directory.display()));
     page.line(Tone::Dim, &promise::protection(&config.cluster));
     let cluster = &config.cluster;
     page.heading("Cluster:");
@@ -92,23 +92,23 @@ fn in_order(
     let names = |nodes: &[&NodeName]| nodes.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(" ");
     let besides = match witness[..] {
         [] => String::new(),
-        _ => format!(", and {} as the witness: it votes and runs nothing", names(&witness)),
+        _ => format!(", and {} as a witness, which votes but runs no resources", names(&witness)),
     };
     page.put(&format!("  * {}, this is {}: [ {} ]{besides}", cluster.name, cluster.local, names(&nodes))).end();
-    let media = counted(cluster.media.len(), "heartbeat link");
-    let pings = counted(cluster.ping_targets.len(), "ping target");
+    let media = counted(cluster.media.len(), "heartbeat path");
+    let pings = counted(cluster.ping_targets.len(), "ping node");
     page.put(&format!("  * {media}, {pings}, {}", counted(config.resources.groups.len(), "group"))).end();
     let told: Vec<_> =
         cluster.alerts.receivers().map(|(program, to)| format!("{program} {}", to.unwrap_or(""))).collect();
     if !told.is_empty() {
         let told: Vec<_> = told.iter().map(|receiver| receiver.trim_end()).collect();
-        page.put(&format!("  * alerts are told to: {}", told.join(", "))).end();
+        page.put(&format!("  * alerts are sent to: {}", told.join(", "))).end();
     }
     let machine = files::System::new(directory);
     let forecast = forecast::Forecast::new(config);
     understood::write(&mut page, config, &forecast, &machine);
     if !balance.is_empty() {
-        page.heading("Virtual servers, and what is behind them:");
+        page.heading("Virtual servers and their real servers:");
     }
     balance.iter().for_each(|found| found.write(&mut page));
     let mut fenced = promise::fencing(cluster);
@@ -146,9 +146,9 @@ fn in_order(
     for line in promise::budget(config) {
         page.put(&format!("  {line}")).end();
     }
-    page.heading("What a client should feel:");
+    page.heading("Expected interruption for clients:");
     for outcome in fault::outcomes(config, &forecast) {
-        page.put(&format!("  {:<46} ", outcome.fault.as_str()));
+        page.put(&format!("  {:<46} ", outcome.fault.label()));
         match outcome.served {
             true => page.put(&outcome.told()).end(),
             false => page.line(Tone::Bad, &outcome.told()),

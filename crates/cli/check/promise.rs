@@ -30,7 +30,7 @@ pub(crate) fn budget(config: &Config) -> Vec<String> {
         budget.lease, cluster.timing.keepalive, budget.allowance
     )];
     if let Some(pause) = budget.pause().filter(|pause| !pause.is_zero()) {
-        lines.push(format!("longest freeze without effect: {}", span(pause)));
+        lines.push(format!("longest tolerated freeze: {}", span(pause)));
     }
     lines.extend(stalls(cluster));
     if let Some(takeover) = takeover(config) {
@@ -62,13 +62,13 @@ fn stalls(cluster: &ClusterConfig) -> Option<String> {
     let step = hearth_runtime::kernel_step()?;
     let (shortest, deadtime) = (Timing::shortest_for(longest + step), cluster.timing.deadtime);
     let verdict = if deadtime < shortest {
-        format!("; with {} healthy nodes are taken for dead", span(deadtime))
+        format!("; with a deadtime of {}, healthy nodes will be declared dead", span(deadtime))
     } else {
         String::new()
     };
     Some(format!(
-        "stalls: in {} this machine stood still for {} at most, and its kernel counts in steps of {}: it bears a deadtime of \
-         {} or more{verdict}",
+        "stalls: during a test of {}, this node stalled for at most {}, and its kernel timer resolution is {}; the \
+         shortest safe deadtime is {}{verdict}",
         span(MEASURED),
         bound(longest),
         span(step),
@@ -89,19 +89,19 @@ pub(crate) fn fencing(cluster: &ClusterConfig) -> Vec<String> {
     };
     let level = |level: Vec<usize>| {
         let all = level.iter().filter_map(way).collect::<Vec<_>>().join(" and ");
-        if level.len() > 1 { format!("{all} (all of them: off, then on again)") } else { all }
+        if level.len() > 1 { format!("{all} (all are switched off, then on again)") } else { all }
     };
     let line = |target: &NodeName| {
         let ways: Vec<String> = fencing.written(target).into_iter().map(level).collect();
         match ways.is_empty() {
             true => format!(
-                "{target}: nothing turns it off; if it is lost, a person says `hearth node confirm-off {target}`"
+                "{target}: no fence device; if it is lost, an operator must run `hearth node confirm-off {target}`"
             ),
             false => format!("{target}: {}", ways.join(", then ")),
         }
     };
     let alone =
-        "wait_for_all no: a node that boots alone serves if the other one is off, even if that one has newer data";
+        "wait_for_all no: a node that boots while its peer is off starts the services, even if the peer has newer data";
     targets.map(line).chain(fencing.starts_alone.then(|| alone.to_owned())).collect()
 }
 
@@ -123,19 +123,19 @@ fn takeover(config: &Config) -> Option<String> {
     });
     let start = match slowest.max().filter(|longest| !longest.is_zero()) {
         Some(longest) => {
-            format!("what the agents of its group take to start, by their timeouts at most {}", span(longest))
+            format!("at most {} to start the resources (the sum of their start timeouts)", span(longest))
         }
-        None => "milliseconds to start an address".to_owned(),
+        None => "a few milliseconds to add a virtual IP".to_owned(),
     };
     let detect = cluster.timing.deadtime;
     let fence = match (fencing, fenced_within(cluster).saturating_sub(detect + REACTION)) {
         (false, _) if claim => {
             let wait = by_any_clock(cluster.timing.lease());
-            format!("{} for a claim on the disk, and what that takes to answer", span(wait))
+            format!("{} to acquire the disk lock, plus the latency of the disk", span(wait))
         }
-        (false, _) => "nothing to fence with".to_owned(),
+        (false, _) => "no fencing".to_owned(),
         (true, longest) if cluster.nodes.len() == 2 => format!("at most {} to fence", bound(longest)),
-        (true, longest) => format!("at most {} to fence (addresses do not wait for it)", bound(longest)),
+        (true, longest) => format!("at most {} to fence (virtual IPs do not wait for fencing)", bound(longest)),
     };
     Some(format!(
         "takeover: {} to detect (deadtime) + at most {} to agree + {fence} + {start}",
@@ -152,7 +152,7 @@ fn by_watchdog(config: &Config) -> Vec<String> {
     };
     let period = watchdog.timeout - budget;
     let mut lines = vec![format!(
-        "self-fence: {} resets this machine {} after its last pet; pets come every {} while it holds its \
+        "self-fence: {} resets this node {} after it was last fed; hearthd feeds it every {} while the node holds its \
          lease; after losing its lease the node has {} to stop its resources",
         watchdog.device,
         span(watchdog.timeout),
@@ -167,7 +167,7 @@ fn by_watchdog(config: &Config) -> Vec<String> {
 fn cut_off(config: &Config, budget: Duration) -> Option<String> {
     let longest = Some(config.graph.longest_stop(&config.resources)).filter(|longest| *longest > budget)?;
     Some(format!(
-        "self-fence: stopping in order may take {} by the timeouts; a stop that takes longer than {} is ended by the reset",
+        "self-fence: the timeouts allow a clean stop to take {}, but the node is reset if the stop takes longer than {}",
         span(longest),
         span(budget)
     ))
@@ -181,10 +181,10 @@ fn by_itself(config: &Config) -> Vec<String> {
     let longest = config.graph.longest_stop(&config.resources);
     let from = match it.within {
         Some(_) => String::new(),
-        None if longest.is_zero() => " (nothing but addresses is to stop)".to_owned(),
+        None if longest.is_zero() => " (only virtual IPs need to be stopped)".to_owned(),
         None => {
             format!(
-                " ({} by the timeouts of its longest chain of stops + {} for TERM and KILL)",
+                " ({} for the longest chain of stop timeouts + {} for TERM and KILL)",
                 span(longest),
                 span(budget - longest)
             )
@@ -192,19 +192,17 @@ fn by_itself(config: &Config) -> Vec<String> {
     };
     let mut lines = vec![
         format!(
-            "self-fence: this machine resets itself {}{from} after it has lost the right to something that is not confirmed \
-             stopped by then",
+            "self-fence: this node resets itself {}{from} after losing the right to run a resource, unless the \
+             resource has stopped by then",
             span(budget)
         ),
-        "self-fence: that is for a stop that fails. If the kernel crashes, or hearthd dies, hangs or is frozen, nothing is \
-         reset (a watchdog does that), and no other machine takes anything over because of it"
+        "self-fence: this only covers a failed stop. If the kernel crashes, or hearthd dies, hangs or is frozen, the \
+         node is not reset (that needs a watchdog). Other nodes never rely on self_fence for a failover"
             .to_owned(),
     ];
     lines.extend(cut_off(config, budget));
     if let Some(why) = hearth_runtime::self_fence_refusal() {
-        lines.push(format!(
-            "self-fence: NOT on the machine where this check runs: {why}; hearthd would reset nothing here"
-        ));
+        lines.push(format!("self-fence: NOT available on this node: {why}; hearthd could not reset it"));
     }
     lines
 }
@@ -214,8 +212,9 @@ fn pill(cluster: &ClusterConfig) -> Option<String> {
     let (disk, watchdog) = (cluster.fencing.disk()?, cluster.watchdog.as_ref()?);
     let (patience, proof) = (hearth_config::slot_patience(cluster)?, hearth_config::slot_proof(cluster)?);
     Some(format!(
-        "disk: {} is looked at every {}; without a look this machine goes on for {} while nobody vouches for it. A pill \
-         proves after 1.05 x ({} + 2 x watchdog {}) + {} = {} that it was reset, later with iTCO_wdt or the SBSA watchdog",
+        "disk: {} is read every {}; if reads fail and no peer acknowledges this node, it continues for {}. A poison \
+         pill proves a reset after 1.05 x ({} + 2 x watchdog {}) + {} = {}, or later with iTCO_wdt or the SBSA \
+         watchdog",
         disk.program,
         span(hearth_config::SLOT_EVERY),
         span(patience),
@@ -226,7 +225,7 @@ fn pill(cluster: &ClusterConfig) -> Option<String> {
     ))
 }
 
-const LONGER_WITHOUT_GATE: &str = "until the kernel takes the address away, seconds longer (gate no)";
+const LONGER_WITHOUT_GATE: &str = "several seconds longer, until the kernel removes the virtual IP (gate no)";
 
 /// What happens to a cluster, or is done to it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -244,7 +243,18 @@ pub(crate) enum Fault {
 }
 
 impl Fault {
-    /// For people, and in JSON.
+    /// Returns the name in the text output of `hearth check`.
+    pub(crate) fn label(self) -> &'static str {
+        match self {
+            Fault::Planned => "standby, takeover, failback, clean shutdown",
+            Fault::OwnerOfMoreLost => "owner lost (resources other than virtual IPs)",
+            Fault::SomeStart => "start with some nodes missing",
+            Fault::LoneStart => "start without the peer",
+            _ => self.as_str(),
+        }
+    }
+
+    /// Returns the value of `faults[].fault` in JSON, which must not change.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
             Fault::Planned => "standby, takeover, failback, orderly stop",
@@ -276,18 +286,21 @@ pub(crate) fn gaps(cluster: &ClusterConfig) -> Vec<(Fault, String)> {
     let timing = &cluster.timing;
     let lease = timing.lease();
     let planned = match hearth_config::serial_move(&cluster.media, timing) {
-        Some(gap) => format!("about {} for one group: it is agreed over the serial line", span(gap)),
-        None => "a few milliseconds for an address".to_owned(),
+        Some(gap) => format!("about {} per group, because the move is agreed over the serial line", span(gap)),
+        None => "a few milliseconds for a virtual IP".to_owned(),
     };
     let mut lines = vec![(Fault::Planned, planned)];
     let many = cluster.nodes.len() > 2;
     if cluster.fencing.is_configured() {
         let whose = if many { Fault::OwnerOfMoreLost } else { Fault::OwnerOffFrozenOrCut };
-        let text = format!("{}: silence, its turn, and every fence device", within(fenced_within(cluster)));
+        let text = format!(
+            "{}, including detection, the fencing delay and trying every fence device",
+            within(fenced_within(cluster))
+        );
         lines.push((whose, text));
     }
     if cluster.nodes.len() == 2 && cluster.tiebreaker_disk.is_some() {
-        let gap = format!("{}, and what the disk takes", within(hearth_config::claimed_within(timing)));
+        let gap = format!("{}, plus the latency of the disk", within(hearth_config::claimed_within(timing)));
         lines.push((Fault::OwnerOffFrozenOrCut, gap));
         lines.push((Fault::ServiceCable, within(timing.carrier_grace + REACTION)));
     }
@@ -302,18 +315,24 @@ pub(crate) fn gaps(cluster: &ClusterConfig) -> Vec<(Fault, String)> {
         lines.push((Fault::PingNodes, within(timing.deadping + lease + REACTION)));
     }
     let bridged = lease.saturating_sub(timing.keepalive).saturating_sub(lease / 8);
-    lines.push((Fault::Restart, format!("none if it is back within {}", span(bridged))));
+    lines.push((Fault::Restart, format!("none if hearthd is back within {}", span(bridged))));
     lines.push(match many {
-        true => (Fault::SomeStart, format!("{} until a majority goes on (initdead)", span(timing.initdead))),
+        true => (
+            Fault::SomeStart,
+            format!("{} until a majority starts without the missing nodes (initdead)", span(timing.initdead)),
+        ),
         // R-MEM-8
         false
             if !cluster.fencing.is_configured()
                 && !timing.initdead_is_written
                 && (cluster.permits.tiebreaker_ping || cluster.tiebreaker_disk.is_some()) =>
         {
-            (Fault::LoneStart, format!("{} from when the tiebreaker answers (deadtime)", span(timing.deadtime)))
+            (Fault::LoneStart, format!("{} after the tiebreaker first responds (deadtime)", span(timing.deadtime)))
         }
-        false => (Fault::LoneStart, format!("{} until the peer is given up (initdead)", span(timing.initdead))),
+        false => (
+            Fault::LoneStart,
+            format!("{} until the node stops waiting for its peer (initdead)", span(timing.initdead)),
+        ),
     });
     lines
 }

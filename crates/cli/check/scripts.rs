@@ -20,7 +20,7 @@ pub(super) fn silent(directory: &Path, config: &Config, machine: &impl Environme
         }
         let text = machine.text(&path).ok()?;
         (!answers(&text)).then(|| {
-            format!("{path} has no `status`: nobody sees if what it started ends. Let it print `running` or `stopped`")
+            format!("{path} has no `status` action, so a crash will go unnoticed. Add one that prints `running` or `stopped`")
         })
     });
     silent.chain(others).collect()

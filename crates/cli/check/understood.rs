@@ -10,7 +10,7 @@ use hearth_types::{AgentClass, AutoFailback, GroupSpec, NodeName, ResourceKind, 
 /// Every link, ping node, group and fence device.
 pub(super) fn write(page: &mut Page, config: &Config, forecast: &Forecast<'_>, machine: &System) {
     let cluster = &config.cluster;
-    page.heading("Heartbeat links:");
+    page.heading("Heartbeat paths:");
     for medium in &cluster.media {
         page.put(&format!("  * {medium}")).end();
     }
@@ -38,7 +38,7 @@ pub(super) fn write(page: &mut Page, config: &Config, forecast: &Forecast<'_>, m
         }
     }
     if cluster.fencing.is_configured() {
-        page.heading("Fence devices, and what they are told:");
+        page.heading("Fence devices and their parameters:");
     }
     for device in &cluster.fencing.devices {
         page.put(&format!("  * {}", device_line(device))).end();
@@ -61,7 +61,7 @@ pub(super) fn observers(config: &Config, group: &GroupSpec) -> Vec<(String, Stri
 fn ping(target: &PingTarget) -> String {
     let addresses: Vec<String> = target.addresses.iter().map(ToString::to_string).collect();
     match &addresses[..] {
-        [] => format!("{}: a machine of the cluster, counts for nothing", target.name),
+        [] => format!("{}: ignored, because it is a cluster node", target.name),
         [one] if *one == target.name => target.name.clone(),
         _ => format!("{}: {}", target.name, addresses.join(", ")),
     }
@@ -86,8 +86,8 @@ pub(super) fn home<'a>(config: &'a Config, group: &'a GroupSpec) -> Home<'a> {
     let names: Vec<&str> = order.iter().map(|node| node.as_str()).collect();
     let stays = match config.resources.auto_failback {
         _ if names.len() < 2 => "",
-        AutoFailback::On => "; goes home when that machine is back",
-        AutoFailback::Off => "; stays where it is when that machine is back",
+        AutoFailback::On => "; moves back when its preferred node is online again",
+        AutoFailback::Off => "; does not move back when its preferred node returns",
     };
     let ends = if is_closed(config, group) { ", else nowhere" } else { "" };
     let delay = config.graph.failback_delay().filter(|_| names.len() > 1);

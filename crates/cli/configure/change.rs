@@ -26,7 +26,7 @@ const ARRIVES_WITHIN: Duration = Duration::from_secs(5);
 const ROUNDS: usize = 10;
 /// What hearthd leaves undone is told each time.
 const NOT_YET: &str = "not-yet";
-const CHANGED: &str = "resources.crm was changed by somebody else meanwhile";
+const CHANGED: &str = "resources.crm was changed by someone else in the meantime";
 
 /// A change of the files in a folder.
 struct Change<'a> {
@@ -79,10 +79,11 @@ pub(super) fn add(socket: &Path, words: &[String], how: &ChangeOptions) -> Resul
 pub(super) fn remove(socket: &Path, ids: &[String], how: &ChangeOptions) -> Result<Exit, Trouble> {
     let old = read(&how.directory)?.crm.unwrap_or_default();
     let gone = super::text::naming(&old, ids).map_err(|id| {
-        Trouble::new(Exit::False, format!("resources.crm defines no {}", clean(id))).help("hearth configure show")
+        Trouble::new(Exit::False, format!("resources.crm does not define {}", clean(id)))
+            .help("`hearth configure show` lists the definitions")
     })?;
     let new = with(&old, gone.into_iter().map(|key| (key, None)).collect(), &[]);
-    let name = "resources.crm without it".to_owned();
+    let name = "resources.crm after the removal".to_owned();
     Change { socket, directory: &how.directory, name, old, new }.make(how.yes, true)
 }
 
@@ -94,13 +95,13 @@ pub(super) fn role(socket: &Path, id: &str, role: &str, directory: &Path) -> Res
     if matches!(role, "Promoted" | "Unpromoted")
         && unit.is_some_and(|unit| unit.meta(&model.defaults).promotable != Some(true))
     {
-        return Err(Trouble::new(Exit::False, format!("{} is no promotable clone", clean(id)))
-            .help(format!("write one: hearth configure add ms {0}-clone {0}", clean(id))));
+        return Err(Trouble::new(Exit::False, format!("{} is not a promotable clone", clean(id)))
+            .help(format!("to define one: hearth configure add ms {0}-clone {0}", clean(id))));
     }
     let new = super::text::with_role(&old, id, role).ok_or_else(|| {
-        let text = format!("resources.crm defines no resource {}", clean(id));
+        let text = format!("resources.crm does not define a resource {}", clean(id));
         Trouble::new(Exit::False, text)
-            .help("what haresources names always runs: take its line out, then `hearth reload`")
+            .help("resources in haresources have no target-role; use `hearth resource stop` or `hearth resource start`")
     })?;
     let change = Change { socket, directory, name: "resources.crm".to_owned(), old, new };
     change.make(true, true)
@@ -113,7 +114,7 @@ pub(super) fn edit(socket: &Path, ids: &[String], how: &ChangeOptions) -> Result
     let is_named = |key: &&Key| ids.iter().any(|id| key.rsplit(' ').next() == Some(id.as_str()));
     let chosen: Vec<Key> = keys.iter().filter(is_named).cloned().collect();
     if let Some(id) = ids.iter().find(|id| !chosen.iter().any(|key| key.rsplit(' ').next() == Some(id.as_str()))) {
-        return Err(Trouble::new(Exit::False, format!("resources.crm defines no {}", clean(id))));
+        return Err(Trouble::new(Exit::False, format!("resources.crm does not define {}", clean(id))));
     }
     let part: String = chosen.iter().map(|key| lines_of(&old, key)).collect();
     let (edited, path) = edited(if ids.is_empty() { &old } else { &part })?;
@@ -132,8 +133,10 @@ pub(super) fn edit(socket: &Path, ids: &[String], how: &ChangeOptions) -> Result
     if made.is_err() && is_other {
         // Else an hour's work is gone for one wrong letter.
         let update = if ids.is_empty() { "" } else { "--update " };
-        let way =
-            format!("what you wrote is in {0}: put it right, then `hearth configure load {update}{0}`", path.display());
+        let way = format!(
+            "your edits are saved in {0}; correct them, then run `hearth configure load {update}{0}`",
+            path.display()
+        );
         return made.map_err(|trouble| trouble.help(way));
     }
     let _ = std::fs::remove_file(&path);
@@ -158,7 +161,7 @@ fn edited(text: &str) -> Result<(String, PathBuf), Trouble> {
         let _ = std::fs::remove_file(&path);
         ended.map_err(failed)?;
         let trouble = Trouble::new(Exit::False, "the editor failed: nothing was changed");
-        return Err(trouble.help("set EDITOR to another one"));
+        return Err(trouble.help("set EDITOR to another editor"));
     }
     Ok((edited.map_err(failed)?, path))
 }
@@ -182,7 +185,7 @@ impl<'a> Change<'a> {
             // Wrong lines are named as they stand in the file, as far as they are wrong by themselves.
             change.refuse_syntax()?;
             change.new = updated(&change.old, &change.new);
-            change.name = "resources.crm with it".to_owned();
+            change.name = "resources.crm after the change".to_owned();
         }
         Ok(change)
     }
@@ -238,8 +241,8 @@ impl<'a> Change<'a> {
     fn checked(&self) -> Result<Checked, Trouble> {
         if let Some((at, id)) = other_device(&self.new, &self.old) {
             let place = hearth_placement::Places::new(&self.new).of(at);
-            let title = format!("the fence device {id} is another one than in resources.crm here");
-            let help = "fence devices hold passwords: edit resources.crm, and run `hearth apply`";
+            let title = format!("the fence device {id} differs from its definition in this node's resources.crm");
+            let help = "fence devices contain passwords, so edit resources.crm directly and run `hearth apply`";
             self.complain(place, &title, help);
             return Err(self.refused(1));
         }
@@ -261,7 +264,11 @@ impl<'a> Change<'a> {
         for slip in &slips {
             let place = files::place(&sources, slip).unwrap_or((1, 1));
             let help = slip.help.as_deref().unwrap_or_default();
-            self.complain(place, &slip.title, &format!("{help}; if only another node has it, give the order there"));
+            self.complain(
+                place,
+                &slip.title,
+                &format!("{help}; if only another node has this device, run the command there"),
+            );
         }
         match parsed.config {
             Some(_) if !slips.is_empty() || !ours.is_empty() => Err(self.refused(slips.len() + ours.len())),
@@ -300,11 +307,11 @@ impl<'a> Change<'a> {
             return Ok(Exit::Done);
         }
         if !yes && !confirmed(can_ask)? {
-            return Err(Trouble::new(Exit::False, "not confirmed: nothing was changed").help("in a script: --yes"));
+            return Err(Trouble::new(Exit::False, "not confirmed: nothing was changed").help("in a script, add --yes"));
         }
         for _ in 0..ROUNDS {
             if crm_digest(&self.old) == crm_digest(&self.new) {
-                write_out("only comments differ: `hearth configure` leaves those of each file alone\n")?;
+                write_out("only comments differ, and `hearth configure` does not distribute comments\n")?;
                 return Ok(Exit::Done);
             }
             let text = without_devices(&self.new);
@@ -312,8 +319,8 @@ impl<'a> Change<'a> {
             let reply = match Connection::open(self.socket, &request)?.hear(Some(WRITTEN_WITHIN))? {
                 Heard::Reply(reply) => reply,
                 _ => {
-                    let text = "hearthd did not answer in time; the change may still be made";
-                    return Err(Trouble::new(Exit::Error, text).help("see `hearth configure diff FILE`"));
+                    let text = "hearthd did not respond in time; the change may still take effect";
+                    return Err(Trouble::new(Exit::Error, text).help("check with `hearth configure diff FILE`"));
                 }
             };
             match reply {
@@ -321,8 +328,11 @@ impl<'a> Change<'a> {
                 reply => return said(reply),
             }
         }
-        Err(Trouble::new(Exit::Error, "others change resources.crm all the time: nothing was changed")
-            .help("try again"))
+        Err(Trouble::new(
+            Exit::Error,
+            "resources.crm keeps being changed by someone else, so your change was not applied",
+        )
+        .help("try again"))
     }
 
     /// Somebody was faster: the own change goes into what that one made.
@@ -334,22 +344,22 @@ impl<'a> Change<'a> {
                 break theirs;
             }
             if begun.elapsed() >= ARRIVES_WITHIN {
-                let text = format!("{CHANGED}, and the file here is not changed yet");
+                let text = format!("{CHANGED}, and that change has not reached this node yet");
                 return Err(Trouble::new(Exit::Error, text).help("see `hearth status`, and try again"));
             }
             std::thread::sleep(Duration::from_millis(50));
         };
         let merged = merged(&self.old, &self.new, &theirs).map_err(|keys| {
-            let mut text = format!("{CHANGED}, in the same place: nothing of yours was changed");
+            let mut text = format!("{CHANGED}; the changes conflict, so yours was not applied");
             for key in &keys {
                 text.push_str(&format!("\ntheirs: {}", masked(&lines_of(&theirs, key)).trim_end()));
                 text.push_str(&format!("\nyours:  {}", masked(&lines_of(&self.new, key)).trim_end()));
             }
-            Trouble::new(Exit::False, text).help("put yours into theirs, and load that")
+            Trouble::new(Exit::False, text).help("merge the two versions, and load the result")
         })?;
-        write_out("somebody else changed resources.crm meanwhile; both changes are kept\n")?;
+        write_out("someone else changed resources.crm in the meantime; both changes are kept\n")?;
         (self.old, self.new) = (theirs, merged);
-        self.name = "resources.crm with the change of somebody else".to_owned();
+        self.name = "resources.crm merged with the other change".to_owned();
         self.checked().map(drop)
     }
 }
@@ -358,8 +368,8 @@ fn told(difference: &Difference) -> String {
     let key = clean(&difference.key);
     match &difference.how {
         How::New => format!("{key} is new"),
-        How::Gone => format!("{key} is gone"),
-        How::Changed(names) if names.is_empty() => format!("{key} differs"),
+        How::Gone => format!("{key} is removed"),
+        How::Changed(names) if names.is_empty() => format!("{key} is changed"),
         How::Changed(names) => format!("{key} ({})", clean(&names.join(", "))),
     }
 }

@@ -21,7 +21,8 @@ pub(super) fn from_haresources(directory: &Path) -> Result<Exit, Trouble> {
         return Err(Trouble::new(Exit::Configuration, text).help("`hearth check` shows them"));
     };
     let mut names = BTreeSet::new();
-    let mut text = String::from("# haresources in crm syntax: as resources.crm beside ha.cf, with haresources empty\n");
+    let mut text =
+        String::from("# haresources in crm syntax. Save this as resources.crm next to ha.cf, and empty haresources.\n");
     for group in &config.resources.groups {
         translate(group, &config.mounts, &mut names, &mut text);
     }
@@ -44,7 +45,7 @@ fn translate(
         let Some(agent) = agent(spec, mounts) else {
             let _ = writeln!(
                 text,
-                "# {}: a script of resource.d has no agent in crm syntax; it stays in haresources",
+                "# {}: a resource.d script cannot be written in crm syntax; keep it in haresources",
                 spec.id
             );
             continue;

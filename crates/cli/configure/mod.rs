@@ -27,16 +27,16 @@ pub(crate) enum ConfigureCommand {
         /// Directory of ha.cf
         #[arg(long, short, value_name = "DIR", default_value = "/etc/ha.d")]
         directory: PathBuf,
-        /// Only definitions of these names, and those that name them
+        /// Show only these definitions, and those that refer to them
         #[arg(value_name = "ID")]
         ids: Vec<String>,
     },
-    /// Change resources.crm on all nodes to what a file says; shows before what that will do
+    /// Replace resources.crm on all nodes with a file, after showing the plan
     Load {
-        /// File in crm syntax, or the XML of `cibadmin -Q` or `pcs cluster cib`; `-`: stdin
+        /// File in crm syntax, or the XML of `cibadmin -Q` or `pcs cluster cib`; `-` reads stdin
         #[arg(value_name = "FILE")]
         file: PathBuf,
-        /// Only what the file names; all else stays
+        /// Change only the definitions in the file, and keep all others
         #[arg(long, short)]
         update: bool,
         #[command(flatten)]
@@ -46,23 +46,23 @@ pub(crate) enum ConfigureCommand {
     Edit {
         #[command(flatten)]
         how: ChangeOptions,
-        /// Only these definitions
+        /// Edit only these definitions
         #[arg(value_name = "ID")]
         ids: Vec<String>,
     },
-    /// Show what `load` would change and do
+    /// Show what `load` would change, and which resources would start, stop or move
     Diff {
-        /// File in crm syntax, or XML; `-`: stdin
+        /// File in crm syntax, or XML; `-` reads stdin
         #[arg(value_name = "FILE")]
         file: PathBuf,
-        /// Only what the file names; all else stays
+        /// Change only the definitions in the file, and keep all others
         #[arg(long, short)]
         update: bool,
         /// Directory of ha.cf
         #[arg(long, short, value_name = "DIR", default_value = "/etc/ha.d")]
         directory: PathBuf,
     },
-    /// Add one definition to resources.crm on all nodes, or put it in the place of that name
+    /// Add a definition to resources.crm on all nodes, or replace the one with the same name
     Add {
         #[command(flatten)]
         how: ChangeOptions,
@@ -70,20 +70,20 @@ pub(crate) enum ConfigureCommand {
         #[arg(value_name = "WORD", required = true, trailing_var_arg = true, allow_hyphen_values = true)]
         words: Vec<String>,
     },
-    /// Take definitions out of resources.crm on all nodes, with the constraints that name them
+    /// Remove definitions from resources.crm on all nodes, with the constraints that refer to them
     Remove {
         #[command(flatten)]
         how: ChangeOptions,
-        /// Their names
+        /// Names of the definitions
         #[arg(value_name = "ID", required = true)]
         ids: Vec<String>,
     },
-    /// Start, stop, promote or demote something of resources.crm for good: its target-role
+    /// Set the target-role of a resource in resources.crm, to start, stop, promote or demote it permanently
     Role {
         /// Resource, group or clone
         #[arg(value_name = "RESOURCE")]
         id: String,
-        /// What it is to be
+        /// The new target-role
         #[arg(value_parser = ["Started", "Stopped", "Promoted", "Unpromoted"], ignore_case = true)]
         role: String,
         /// Directory of ha.cf
@@ -98,7 +98,7 @@ pub(crate) enum ConfigureCommand {
     },
     /// Print the XML of `cibadmin -Q` or `pcs cluster cib` in crm syntax, for resources.crm
     ToCrm {
-        /// That XML; `-`: stdin
+        /// The XML file; `-` reads stdin
         #[arg(value_name = "FILE")]
         file: PathBuf,
     },
@@ -109,7 +109,7 @@ pub(crate) struct ChangeOptions {
     /// Directory of ha.cf
     #[arg(long, short, value_name = "DIR", default_value = "/etc/ha.d")]
     directory: PathBuf,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
 }
@@ -131,7 +131,7 @@ pub(crate) fn run(socket: &Path, command: &ConfigureCommand) -> Result<Exit, Tro
 
 fn read(directory: &Path) -> Result<hearth_config::Sources, Trouble> {
     files::read(directory).map_err(|error| {
-        Trouble::new(Exit::Configuration, format!("cannot read {error}")).help("another folder: -d DIR")
+        Trouble::new(Exit::Configuration, format!("cannot read {error}")).help("to use another directory, add -d DIR")
     })
 }
 
@@ -139,7 +139,8 @@ fn read(directory: &Path) -> Result<hearth_config::Sources, Trouble> {
 pub(crate) fn written(directory: &Path) -> Result<String, Trouble> {
     read(directory)?.crm.ok_or_else(|| {
         let text = format!("there is no resources.crm in {}", directory.display());
-        Trouble::new(Exit::Configuration, text).help("what haresources says: hearth configure from-haresources")
+        Trouble::new(Exit::Configuration, text)
+            .help("to print haresources in crm syntax, run `hearth configure from-haresources`")
     })
 }
 
@@ -156,7 +157,7 @@ fn show(directory: &Path, ids: &[String]) -> Result<Exit, Trouble> {
     let all = hearth_placement::definitions(&text).into_iter().map(|definition| &text[definition.lines]);
     let found: String = all.filter(|lines| names(lines)).collect();
     if found.is_empty() {
-        return Err(Trouble::new(Exit::False, format!("resources.crm names no {}", ids.join(", "))));
+        return Err(Trouble::new(Exit::False, format!("resources.crm does not mention {}", ids.join(", "))));
     }
     write_out(&found)?;
     Ok(Exit::Done)

@@ -46,7 +46,7 @@ fn plan(socket: &Path, directory: &Path, config: &Config) -> Result<Plan, Troubl
     let can_reload = |spec: &ResourceSpec, changed: &[String]| files::can_reload(directory, spec, changed);
     let trace = live_state(socket)?.and_then(|state| {
         dry_run(&state, &[Event::Configure(config)], &can_reload)
-            .map_err(|why| format!("the cluster will refuse it: {why}"))
+            .map_err(|why| format!("the cluster will refuse this change: {why}"))
     });
     let trace = match trace {
         Ok(trace) => trace,
@@ -86,7 +86,7 @@ fn plan(socket: &Path, directory: &Path, config: &Config) -> Result<Plan, Troubl
 
 /// Returns the daemon's state, or the reason why it is not available.
 fn live_state(socket: &Path) -> Result<Result<State, String>, Trouble> {
-    const VERSIONS_DIFFER: &str = "the running hearthd is of another version than hearth; restart hearthd to get plans";
+    const VERSIONS_DIFFER: &str = "the running hearthd and hearth are different versions; restart hearthd to see plans";
     Ok(match ask(socket, &Request::State, PATIENCE)? {
         Reply::State { json } => serde_json::from_str(&json).map_err(|error| format!("{VERSIONS_DIFFER} ({error})")),
         Reply::Refused { reason, .. } if reason.starts_with("the request is not understood") => {

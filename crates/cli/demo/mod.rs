@@ -17,7 +17,7 @@ use stage::Stage;
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct DemoOptions {
-    /// Leave the cluster up after the last scene, to play with, until ctrl-C
+    /// Keep the cluster running after the last scene, for your own experiments, until Ctrl-C
     #[arg(long)]
     pub(crate) stay: bool,
 }
@@ -64,9 +64,10 @@ fn opening(look: &Look) -> String {
         "               |            |",
         "               +------------+--------------  heartbeat network  10.78.0.0/24  (eth1)",
         "",
-        "They are network namespaces on this machine and run the real hearthd. Each sends a heartbeat every 50 ms; a node that",
-        "is silent for 500 ms (deadtime) is dead. The client asks every 2 ms; \"waited\" is the longest time without an answer.",
-        "An observer asks each node by itself: if both answer at once, that is a split-brain.",
+        "The nodes are network namespaces on this machine and run the real hearthd. Each sends a heartbeat every 50 ms, and is",
+        "declared dead after 500 ms of silence (deadtime). The client sends a request every 2 ms; \"waited\" is its \
+         longest wait.",
+        "An observer also queries each node directly. If both respond at once, that is a split-brain.",
         "",
     ] {
         page.put(line).end();
@@ -110,7 +111,7 @@ fn closing(outcomes: &[Outcome], look: &Look) -> String {
         let two = format!("{:.0}", outcome.two_ms);
         let verdict = match (&outcome.trouble, &outcome.unsure) {
             (Some(_), _) => "FAILED",
-            (None, Some(_)) => "cannot judge",
+            (None, Some(_)) => "inconclusive",
             (None, None) => "ok",
         };
         page.put(&row([outcome.title, &gap, &allowed, &two, &outcome.path, verdict])).end();
@@ -123,19 +124,19 @@ fn closing(outcomes: &[Outcome], look: &Look) -> String {
         (0, 0) if unsure > 0 => page.line(
             Tone::Good,
             &format!(
-                "No scene failed. In {unsure} of {} this machine was too busy to judge how long the client waited.",
+                "No scene failed. In {unsure} of {} scenes, this machine was too busy to measure the client's wait reliably.",
                 outcomes.len()
             ),
         ),
-        (0, 0) => page.line(Tone::Good, &format!("All {} scenes went as they should.", outcomes.len())),
+        (0, 0) => page.line(Tone::Good, &format!("All {} scenes passed.", outcomes.len())),
         (failed, 0) => page.line(Tone::Bad, &format!("{failed} of {} scenes failed.", outcomes.len())),
         (failed, unplayed) => {
-            page.line(Tone::Bad, &format!("{failed} scenes failed, and {unplayed} could not be played after that."))
+            page.line(Tone::Bad, &format!("{failed} scenes failed, and {unplayed} later scenes could not be run."))
         }
     };
     for line in [
-        "allowed: 100 ms to stop the service on one node and start it on the other; before that deadtime (500 ms) where the",
-        "owner does not answer; 10 ms where clients should notice nothing.",
+        "allowed: 100 ms to stop the service on one node and start it on the other, plus deadtime (500 ms) if the owner",
+        "stops responding; 10 ms if clients should notice nothing.",
     ] {
         page.put(line).end();
     }

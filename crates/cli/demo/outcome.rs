@@ -28,7 +28,7 @@ impl Outcome {
     pub(crate) fn allowed(&self) -> String {
         match self.unsure {
             Some(stalled) => {
-                format!("allowed {:.0} ms; cannot judge: this machine stalled {stalled:.0} ms", self.allowed_ms)
+                format!("allowed {:.0} ms; inconclusive: this machine stalled for {stalled:.0} ms", self.allowed_ms)
             }
             None => format!("allowed {:.0} ms", self.allowed_ms),
         }

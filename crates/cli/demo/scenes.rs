@@ -13,21 +13,21 @@ const TAKEOVER: u64 = 500 + 100;
 /// The play.
 pub(crate) const SCENES: &[Scene] = &[
     Scene {
-        title: "Both machines start at the same moment",
+        title: "Both nodes start at the same moment",
         happens: |stage| stage.start_both(),
         owner: ALDER,
         allowed_ms: 1500,
         undone: None,
     },
     Scene {
-        title: "alder gives up what it has (hearth standby)",
+        title: "alder hands the service over (hearth standby)",
         happens: |stage| stage.order(ALDER, "standby"),
         owner: BIRCH,
         allowed_ms: MOVE,
         undone: None,
     },
     Scene {
-        title: "alder takes it back (hearth takeover)",
+        title: "alder takes the service back (hearth takeover)",
         happens: |stage| stage.order(ALDER, "takeover"),
         owner: ALDER,
         allowed_ms: MOVE,
@@ -79,7 +79,7 @@ pub(crate) const SCENES: &[Scene] = &[
         happens: |stage| stage.lab().freeze(BIRCH),
         owner: ALDER,
         allowed_ms: TAKEOVER,
-        undone: Some(Undone { text: "birch goes on as if nothing had been", happens: |stage| stage.lab().thaw(BIRCH) }),
+        undone: Some(Undone { text: "birch is unfrozen", happens: |stage| stage.lab().thaw(BIRCH) }),
     },
     Scene {
         title: "The power of birch, the standby, fails",
@@ -89,7 +89,7 @@ pub(crate) const SCENES: &[Scene] = &[
         undone: Some(Undone { text: "birch is switched on again", happens: |stage| stage.power_on(BIRCH) }),
     },
     Scene {
-        title: "alder, the owner, is stopped in order (hearth stop)",
+        title: "alder, the owner, is shut down cleanly (hearth stop)",
         happens: |stage| stage.order(ALDER, "stop"),
         owner: BIRCH,
         allowed_ms: MOVE,

@@ -32,7 +32,7 @@ fn hearthd(hearth: &Path) -> anyhow::Result<PathBuf> {
     let all: Vec<PathBuf> = hearth.parent().map(Path::to_owned).into_iter().chain(folders).collect();
     let found = all.iter().map(|folder| folder.join("hearthd")).find(|program| program.is_file());
     found.with_context(|| {
-        format!("hearthd is not installed: it is neither beside {} nor in /usr/sbin nor in PATH", hearth.display())
+        format!("hearthd is not installed: it was not found next to {}, in /usr/sbin or in PATH", hearth.display())
     })
 }
 
@@ -133,7 +133,7 @@ impl Stage {
         });
         let to = pause(watched);
         self.measure(from, to, outcome);
-        at_once.with_context(|| format!("{} does not serve within {} s", scene.owner, PATIENCE.as_secs()))?;
+        at_once.with_context(|| format!("{} did not start serving within {} s", scene.owner, PATIENCE.as_secs()))?;
         outcome.why = self.why(scene.owner);
         if let Some(undone) = &scene.undone {
             let back = (undone.happens)(self)?;
@@ -163,11 +163,12 @@ impl Stage {
             Verdict::CannotJudge(stalled) => outcome.unsure = Some(millis(stalled)),
             Verdict::Broken => {
                 let waited = outcome.waited();
-                outcome.trouble = Some(format!("the client waited {waited}, {:.0} ms are allowed", outcome.allowed_ms));
+                outcome.trouble =
+                    Some(format!("the client waited {waited}, but the limit is {:.0} ms", outcome.allowed_ms));
             }
         }
         if owners.two > 0 {
-            outcome.trouble = Some(format!("two machines answered at once for {:.0} ms", outcome.two_ms));
+            outcome.trouble = Some(format!("two nodes responded at once for {:.0} ms", outcome.two_ms));
         }
     }
 
@@ -197,7 +198,7 @@ impl Stage {
             }
             (now() - since > 500 * MILLISECOND).then_some(())
         });
-        let text = || format!("the two do not come together again within {} s: {last}", PATIENCE.as_secs());
+        let text = || format!("the two nodes did not rejoin within {} s: {last}", PATIENCE.as_secs());
         quiet.with_context(text)
     }
 

@@ -24,22 +24,25 @@ pub(super) fn stay(stage: &Stage, look: &Look) -> anyhow::Result<()> {
     let place = folder.display();
     let mut page = Page::new(look);
     page.put("").end();
-    page.line(Tone::Head, "It stays up until you press ctrl-C here; then everything is gone. In another terminal:");
+    page.line(
+        Tone::Head,
+        "The cluster keeps running until you press Ctrl-C here, which removes it. Try these in another terminal:",
+    );
     page.put("").end();
     page.put(&format!("    cd {place}")).end();
     // The last scene leaves the service there: what is done to the other one shows nothing.
     let owner = BIRCH;
     let port = stage.lab().port(owner, Net::Service)?;
     for (command, does) in [
-        (format!("./{ALDER}.sh hearth status"), "what runs where"),
-        (format!("./{ALDER}.sh hearth timeline -n 20"), "what happened, and what led to it"),
-        (format!("./{ALDER}.sh hearth why web"), "why it is where it is"),
-        (format!("./{owner}.sh hearth standby"), "move it away by hand (takeover, failback, stop)"),
+        (format!("./{ALDER}.sh hearth status"), "show what is running where"),
+        (format!("./{ALDER}.sh hearth timeline -n 20"), "show recent events and their causes"),
+        (format!("./{ALDER}.sh hearth why web"), "explain the placement of the service"),
+        (format!("./{owner}.sh hearth standby"), "move the service away (also try takeover, failback, stop)"),
         (format!("./client.sh curl http://{SERVICE}/"), "use the service"),
-        (format!("./switch.sh ip link set {port} down"), "pull the service cable of birch (up: put it back)"),
-        (format!("./{owner}.sh pkill -9 hearthd"), "kill its daemon and what would start it again"),
-        (format!("./{owner}.sh setsid -f hearthd -d /mnt/ha.d --state /mnt/state --supervise"), "start it again"),
-        (format!("./{owner}.sh sh"), "be on birch"),
+        (format!("./switch.sh ip link set {port} down"), "pull the service cable of birch (`up` puts it back)"),
+        (format!("./{owner}.sh pkill -9 hearthd"), "kill hearthd and its supervisor"),
+        (format!("./{owner}.sh setsid -f hearthd -d /mnt/ha.d --state /mnt/state --supervise"), "start hearthd again"),
+        (format!("./{owner}.sh sh"), "open a shell on birch"),
     ] {
         page.put(&format!("    {command:42} # {does}")).end();
     }

@@ -15,9 +15,9 @@ use std::time::{Duration, Instant};
 /// What a drill orders on the node whose cable it is.
 #[derive(Debug, Args)]
 pub(crate) struct WithdrawOptions {
-    /// Interface that neither sends nor hears
+    /// Interface to disconnect
     interface: String,
-    /// For how many seconds; 0 only says whether it can be spared
+    /// Duration in seconds; 0 only checks whether the interface can be disconnected safely
     #[arg(value_parser = clap::value_parser!(u64).range(..=60))]
     seconds: u64,
 }
@@ -28,13 +28,14 @@ pub(crate) fn withdraw(socket: &Path, options: &WithdrawOptions) -> Result<Exit,
     let refused = |text: String| Trouble::new(Exit::Error, text);
     let status = fetch(socket, PATIENCE)?;
     if status.health != "ok" {
-        return Err(refused(format!("something is wrong: {}", status.summary)));
+        return Err(refused(format!("the cluster is not healthy: {}", status.summary)));
     }
-    let network = Snapshot::read().map_err(|error| refused(format!("interfaces cannot be read: {error}")))?;
+    let network = Snapshot::read().map_err(|error| refused(format!("cannot list the network interfaces: {error}")))?;
     spared(&status, &network, interface).map_err(refused)?;
     if *seconds > 0 {
         let span = Duration::from_secs(*seconds);
-        let cut = Cut::new(interface, span).map_err(|error| refused(format!("{interface} stays: {error}")))?;
+        let cut =
+            Cut::new(interface, span).map_err(|error| refused(format!("cannot disconnect {interface}: {error}")))?;
         std::thread::sleep(span);
         drop(cut);
     }
@@ -47,13 +48,13 @@ fn spared(status: &Status, network: &Snapshot, interface: &str) -> Result<(), St
     /// What has a cable of its own, or lies on such. A tunnel may go through any.
     const KINDS: [&str; 6] = ["veth", "vlan", "bond", "team", "bridge", "macvlan"];
     let link = network.link(interface).filter(|link| !link.is_loopback());
-    let link = link.ok_or_else(|| format!("there is no interface {interface} with a cable"))?;
+    let link = link.ok_or_else(|| format!("{interface} does not exist, or is the loopback interface"))?;
     let above = network
         .links
         .values()
         .find(|other| link.master == Some(other.index) || (other.lower == Some(link.index) && !other.lower_elsewhere));
     if let Some(above) = above {
-        return Err(format!("{interface} carries {}: name that one", above.name));
+        return Err(format!("{interface} is used by {}; name that interface instead", above.name));
     }
     let is_other = |name: &str| {
         name != interface
@@ -65,7 +66,7 @@ fn spared(status: &Status, network: &Snapshot, interface: &str) -> Result<(), St
         let mut paths = node.links.iter().filter(|path| path.state == "up");
         if !paths.any(|path| path.name.split(' ').next().is_some_and(is_other)) {
             return Err(format!(
-                "{interface} is the only network to {}: without it that node would take over",
+                "{interface} is the only heartbeat path to {}, so that node would take over",
                 node.name
             ));
         }
@@ -86,8 +87,9 @@ impl Cable {
     pub(super) fn of(group: &GroupView, here: &str, interface: &str, seconds: u64) -> Result<Cable, Trouble> {
         let node = group.node.as_deref().unwrap_or(here);
         if node == here {
-            let text = format!("{} runs here: what clients feel of its cable is measured on another node", group.id);
-            return Err(Trouble::new(Exit::Error, text).help("give the same command there"));
+            let text =
+                format!("{} is running on this node, and a cable drill must be measured from another node", group.id);
+            return Err(Trouble::new(Exit::Error, text).help("run the same command on another node"));
         }
         let (node, interface) = (Host::new(node)?, interface.to_owned());
         let cable = Cable { node, interface, span: Duration::from_secs(seconds) };
@@ -105,8 +107,8 @@ impl Cable {
     pub(super) fn foretold(&self) -> String {
         let Cable { node, interface, span } = self;
         format!(
-            " Then {} of {} carries nothing for {} s: clients that come that way wait until the group has moved, or for as \
-             long. The kernel of {0} ends it, whatever happens here.",
+            " Then {} on {} will be disconnected for {} s. Clients that use it will wait until the group has moved or \
+             that time is over. The kernel restores {0} by itself, even if this command is interrupted.",
             clean(interface),
             clean(node.name()),
             span.as_secs()
@@ -118,11 +120,11 @@ impl Drill<'_> {
     /// Withdraws it, waits until all is well again, and brings the group back if it left.
     pub(super) fn cable(&self, cable: &Cable) -> Vec<Outcome> {
         let (node, mut server) = (cable.node.name(), None);
-        let text = format!("{} of {node} out for {} s", cable.interface, cable.span.as_secs());
+        let text = format!("{} on {node} disconnected for {} s", cable.interface, cable.span.as_secs());
         let mut outcome = self.step("cable", &text, || {
             self.is_in_time()?;
             if self.owner().as_deref() != Some(node) {
-                return Err(format!("not done: {node} does not run the group"));
+                return Err(format!("skipped: {node} is not running the group"));
             }
             let end = Instant::now() + cable.span;
             let ordered = cable.withdraw(cable.span);
@@ -135,17 +137,17 @@ impl Drill<'_> {
             outcome.note = server.map(|server| format!("{server} took over"));
         } else if outcome.waited_ms.is_some_and(|waited| u128::from(waited) > cable.span.as_millis() / 2) {
             outcome.trouble = Some(format!(
-                "{node} did not notice: that takes a `ping` line in ha.cf, and more --seconds than deadping"
+                "{node} did not detect the fault: that needs a `ping` line in ha.cf, and --seconds longer than deadping"
             ));
         }
-        self.and_back(outcome, "moved back, cable in")
+        self.and_back(outcome, "reconnected and moved back")
     }
 
     pub(super) fn heals(&self) -> Result<(), String> {
         let begin = Instant::now();
         while !fetch(self.socket, PATIENCE).is_ok_and(|status| status.health == "ok") {
             if begin.elapsed() > SETTLE {
-                return Err(format!("not all is well {} s later", SETTLE.as_secs()));
+                return Err(format!("the cluster is still not healthy after {} s", SETTLE.as_secs()));
             }
             std::thread::sleep(Duration::from_millis(50));
         }

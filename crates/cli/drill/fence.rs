@@ -22,12 +22,12 @@ impl Standby {
         let refused = |text: String| Trouble::new(Exit::Error, text);
         let Some(node) = status.nodes.iter().find(|node| node.name.eq_ignore_ascii_case(name)) else {
             let names: Vec<&str> = status.nodes.iter().map(|node| node.name.as_str()).collect();
-            let text = format!("there is no node {}; there are: {}", clean(name), names.join(", "));
+            let text = format!("there is no node {}; the nodes are: {}", clean(name), names.join(", "));
             return Err(Trouble::new(Exit::Usage, text));
         };
         let name = &node.name;
         if node.local {
-            return Err(refused(format!("{name} is this node itself")).help("give the same command on another node"));
+            return Err(refused(format!("{name} is the local node")).help("run the same command on another node"));
         }
         let has_device = status
             .fencing
@@ -40,11 +40,11 @@ impl Standby {
         let runs = status.resources.iter().filter(|resource| resource.may_be_active.contains(name));
         let runs: Vec<String> = runs.map(|resource| clean(&resource.id).into_owned()).collect();
         if !runs.is_empty() {
-            let text = format!("{name} runs {}: only a node that runs nothing is fenced", runs.join(", "));
-            return Err(refused(text).help(format!("move that away first: hearth move --from {name}")));
+            let text = format!("{name} is running {}, and a drill only fences an idle node", runs.join(", "));
+            return Err(refused(text).help(format!("move its groups away first: hearth move --from {name}")));
         }
         if !status.maintenance.is_empty() {
-            return Err(refused("something is in maintenance".to_owned()).help("end it: hearth maintenance off"));
+            return Err(refused("maintenance mode is on".to_owned()).help("turn it off with `hearth maintenance off`"));
         }
         Ok(Standby(name.clone()))
     }
@@ -52,7 +52,7 @@ impl Standby {
     /// For the question before it begins.
     pub(super) fn foretold(&self) -> String {
         format!(
-            " At the end {0} is fenced, that is switched off and on: until it has booted, nothing takes over from the others.",
+            " Finally, {0} will be fenced (switched off and on). Until it has booted, it is not available as a standby.",
             self.0
         )
     }
@@ -65,27 +65,35 @@ impl Drill<'_> {
         let outcome = self.step("fenced", &format!("{name} fenced"), || {
             self.is_in_time()?;
             if !is_well {
-                return Err("not done after what went wrong before".to_owned());
+                return Err("skipped because an earlier step failed".to_owned());
             }
             let before = self.status()?;
             if before.health != "ok" {
-                return Err(format!("not done: {}", before.summary));
+                return Err(format!("skipped: {}", before.summary));
             }
-            Standby::of(&before, name).map_err(|trouble| format!("not done: {}", trouble.text))?;
+            Standby::of(&before, name).map_err(|trouble| format!("skipped: {}", trouble.text))?;
             let begin = Instant::now();
             self.order(&Request::FenceIdle { node: name.clone() })?;
             let done = newest(&self.status()?, name);
             figures.extend(done.as_ref().map(|fence| ("device_ms", fence.took_ms)));
             let is_away = |node: &NodeView| !node.online;
             self.until(name, SETTLE, is_away).map_err(|why| {
-                why.unwrap_or_else(|| format!("{name} never fell silent: its device switches something else"))
+                why.unwrap_or_else(|| {
+                    format!(
+                        "{name} kept sending heartbeats, so its fence device probably switches \
+                    another machine"
+                    )
+                })
             })?;
             if done.is_some_and(|fence| fence.task == "off" && fence.level.len() < 2) {
-                let text = format!("{name} stays off by `action=off` of its device: switch it on, this waits for it");
+                let text = format!(
+                    "{name} stays off because its fence device has `action=off`. Switch it on; the \
+                    drill is waiting for it"
+                );
                 Trouble::new(Exit::Done, text).print("hearth");
             }
             self.until(name, BOOT, |node| node.online).map_err(|why| {
-                why.unwrap_or_else(|| format!("{name} is not back {} min later", BOOT.as_secs() / 60))
+                why.unwrap_or_else(|| format!("{name} has not rejoined after {} min", BOOT.as_secs() / 60))
             })?;
             figures.push(("back_ms", begin.elapsed().as_millis() as u64));
             self.heals()?;

@@ -20,7 +20,7 @@ impl Interrupt {
             while signals.wait().is_ok() {
                 asked.store(true, Ordering::Relaxed);
                 // The terminal may be gone.
-                let _ = writeln!(std::io::stderr(), "hearth: interrupted: what was moved is put back first");
+                let _ = writeln!(std::io::stderr(), "hearth: interrupted; moving the group back before exiting");
             }
         });
         Ok(interrupt)

@@ -35,36 +35,36 @@ const SETTLE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Args)]
 pub(crate) struct DrillOptions {
-    /// Group with a virtual IP that is moved away and back, or a part of its name
+    /// Group to move away and back, or a part of its name; it must have a virtual IP
     pub(crate) group: String,
-    /// Port of the service, whose silence is measured; of a closed one only that of the address
+    /// TCP port at which the outage is measured; if it is closed, only the virtual IP is measured
     #[arg(long, default_value_t = 694)]
     pub(crate) port: u16,
-    /// Also kill hearthd on this node, which must cost nothing
+    /// Also kill hearthd on this node, which should not interrupt the service
     #[arg(long)]
     pub(crate) kill: bool,
-    /// Also let an interface of the group's node carry nothing for a while; run it on another node, which reaches it by ssh
+    /// Also disconnect this interface on the group's node for a while; run the drill on another node that reaches it by ssh
     #[arg(long, value_name = "INTERFACE")]
     pub(crate) cable: Option<String>,
-    /// For how long: more than deadtime and deadping
+    /// How long the interface stays disconnected; must be longer than deadtime and deadping
     #[arg(long, value_name = "SECONDS", default_value_t = 8, requires = "cable", value_parser = clap::value_parser!(u64).range(1..=60))]
     pub(crate) seconds: u64,
-    /// Also fence that node, which must run nothing, and wait until it has booted
+    /// Also fence this node, which must be idle, and wait until it has booted
     #[arg(long, value_name = "NODE", requires = "window")]
     pub(crate) fence: Option<String>,
-    /// The longest that clients may wait in any step, in milliseconds
+    /// Longest acceptable interruption in any step, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 5000)]
     pub(crate) allowed: u64,
-    /// Hours in which clients may be disturbed: outside of them no step begins, and all is put back
+    /// Time window in which clients may be interrupted; outside it no step begins, and the group is moved back
     #[arg(long, value_name = "HH:MM-HH:MM", value_parser = Window::read)]
     pub(crate) window: Option<Window>,
-    /// Do not ask before it begins
+    /// Do not ask for confirmation
     #[arg(long)]
     pub(crate) yes: bool,
-    /// Print the figures as JSON
+    /// Print the results as JSON
     #[arg(long, short)]
     pub(crate) json: bool,
-    /// Where figures are kept, to be compared with the next ones
+    /// Where to save the results, for comparison with the next drill
     #[arg(long, value_name = "FILE", default_value = "/var/lib/hearth/drills.jsonl")]
     pub(crate) keep: PathBuf,
 }
@@ -89,17 +89,22 @@ struct Outcome {
 pub(crate) fn run(socket: &Path, options: &DrillOptions, look: &Look) -> Result<Exit, Trouble> {
     let status = fetch(socket, PATIENCE)?;
     if status.health != "ok" {
-        let text = format!("no drill while something is wrong: {}", status.summary);
-        return Err(Trouble::new(Exit::Error, text).help("`hearth status` names the way out; then repeat the drill"));
+        let text = format!("cannot start a drill while the cluster is not healthy: {}", status.summary);
+        return Err(
+            Trouble::new(Exit::Error, text).help("fix the problem that `hearth status` reports, then repeat the drill")
+        );
     }
     if let Some(window) = options.window.filter(|window| !window.is_open()) {
-        return Err(Trouble::new(Exit::Error, format!("no drill now: its window is {window}")));
+        return Err(Trouble::new(Exit::Error, format!("cannot start a drill outside its time window, {window}")));
     }
     let group = chosen(&status, &options.group)?;
     let address = address_of(group)?;
     if options.kill && !is_restarted() {
-        return Err(Trouble::new(Exit::Error, "systemd does not run hearthd here: nothing would start it again")
-            .help("without --kill the drill moves the group alone"));
+        return Err(Trouble::new(
+            Exit::Error,
+            "systemd does not manage hearthd on this node, so nothing would restart it",
+        )
+        .help("omit --kill to only move the group"));
     }
     let cable =
         options.cable.as_ref().map(|name| Cable::of(group, &status.local, name, options.seconds)).transpose()?;
@@ -107,14 +112,15 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, look: &Look) -> Result<
     let foretold = (cable.as_ref().map(Cable::foretold), standby.as_ref().map(Standby::foretold));
     let plan = plan(&status, group, options, foretold);
     confirm(&plan, options)?;
-    let interrupt = Interrupt::catch()
-        .map_err(|error| Trouble::new(Exit::Error, format!("no drill that could not be interrupted: {error}")))?;
+    let interrupt = Interrupt::catch().map_err(|error| {
+        Trouble::new(Exit::Error, format!("cannot start the drill: cannot install a signal handler: {error}"))
+    })?;
     let client = Client::start(address, options.port);
     let drill = Drill { socket, options, group, here: &status.local, client, interrupt };
     drill.first_answer(address)?;
-    drill
-        .announce(plan)
-        .map_err(|trouble| Trouble::new(Exit::Error, format!("no drill that nobody hears of: {trouble}")))?;
+    drill.announce(plan).map_err(|trouble| {
+        Trouble::new(Exit::Error, format!("cannot start the drill, because it could not be announced: {trouble}"))
+    })?;
     let mut outcomes = drill.moves();
     if let Some(cable) = cable.filter(|_| !drill.interrupt.is_asked()) {
         outcomes.extend(drill.cable(&cable));
@@ -134,16 +140,18 @@ pub(crate) fn run(socket: &Path, options: &DrillOptions, look: &Look) -> Result<
     (record["port"], record["served"]) = (json!(options.port), json!(drill.client.is_served()));
     let kept = keep(&options.keep, &record);
     let passed = outcomes.iter().all(|outcome| outcome.trouble.is_none());
-    let verdict = if passed { "all went well" } else { "not all went well" };
+    let verdict = if passed { "all steps passed" } else { "not all steps passed" };
     // A daemon that does not answer any more has failed a step already.
-    let _ = drill.announce(format!("it is over, {verdict}."));
+    let _ = drill.announce(format!("finished, {verdict}."));
     if options.json {
         write_out(&format!("{record:#}\n"))?;
     } else {
         let mut text = told(&outcomes, &before, kept, &status.local, look);
         if !drill.client.is_served() {
-            text +=
-                &format!("Port {} is closed, so this is the address alone: --port names the service.\n", options.port);
+            text += &format!(
+                "Port {} is closed, so only the virtual IP was measured. Use --port to name the port of the service.\n",
+                options.port
+            );
         }
         write_out(&text)?;
     }
@@ -172,8 +180,10 @@ impl Drill<'_> {
                 return Err(Trouble::new(Exit::False, "interrupted: nothing was moved"));
             }
             if begin.elapsed() > PATIENCE {
-                let text = format!("{address} does not answer this node at port {}", self.options.port);
-                return Err(Trouble::new(Exit::Error, text).help("name a port that no firewall swallows: --port 80"));
+                let text = format!("{address} does not respond to this node on port {}", self.options.port);
+                return Err(
+                    Trouble::new(Exit::Error, text).help("choose a port that no firewall blocks, such as --port 80")
+                );
             }
             std::thread::sleep(Duration::from_millis(10));
         }
@@ -206,7 +216,7 @@ impl Drill<'_> {
         let back = left.then(|| self.step("back", text, || self.bring_home(&back)));
         let mut outcomes: Vec<Outcome> = std::iter::once(there).chain(back).collect();
         if let (Some(last), false) = (outcomes.last_mut(), self.owner() == self.group.node) {
-            last.trouble.get_or_insert(format!("{} is not where it was before", self.group.id));
+            last.trouble.get_or_insert(format!("{} did not return to its original node", self.group.id));
         }
         outcomes
     }
@@ -243,12 +253,12 @@ impl Drill<'_> {
                     return Ok(());
                 }
                 if begin.elapsed() > SETTLE {
-                    return Err(format!("not all is well {} s later", SETTLE.as_secs()));
+                    return Err(format!("the cluster is still not healthy after {} s", SETTLE.as_secs()));
                 }
                 std::thread::sleep(Duration::from_millis(20));
             }
         });
-        let note = away.map(|away| format!("it answers again after {} ms", away.as_millis()));
+        let note = away.map(|away| format!("hearthd responded again after {} ms", away.as_millis()));
         Outcome { note, ..outcome }
     }
 
@@ -271,7 +281,7 @@ impl Drill<'_> {
 
     fn is_in_time(&self) -> Result<(), String> {
         let over = self.options.window.filter(|window| !window.is_open());
-        over.map_or(Ok(()), |window| Err(format!("not done: the window {window} is over")))
+        over.map_or(Ok(()), |window| Err(format!("skipped: the time window {window} has ended")))
     }
 
     fn order(&self, request: &Request) -> Result<(), String> {
@@ -297,7 +307,7 @@ impl Drill<'_> {
         }
         let waited_ms = self.client.longest_silence(begin).as_millis() as u64;
         if waited_ms > self.options.allowed {
-            trouble.get_or_insert(format!("{} ms are allowed", self.options.allowed));
+            trouble.get_or_insert(format!("the limit is {} ms", self.options.allowed));
         }
         Outcome { step, text: text.to_owned(), waited_ms: Some(waited_ms), trouble, note: None, figures: Vec::new() }
     }
@@ -308,7 +318,7 @@ fn chosen<'a>(status: &'a Status, name: &str) -> Result<&'a GroupView, Trouble> 
         return Ok(group);
     }
     let names: Vec<_> = status.groups.iter().map(|group| group.id.as_str()).collect();
-    Err(Trouble::new(Exit::Usage, format!("`{}` does not mean one group", clean(name)))
+    Err(Trouble::new(Exit::Usage, format!("`{}` does not match exactly one group", clean(name)))
         .help(format!("groups: {}", names.join(", "))))
 }
 
@@ -322,7 +332,7 @@ fn is_restarted() -> bool {
 fn address_of(group: &GroupView) -> Result<IpAddr, Trouble> {
     let address = |id: &String| id.rsplit("::").next()?.split('/').next()?.parse().ok();
     group.resources.iter().find_map(address).ok_or_else(|| {
-        Trouble::new(Exit::Error, format!("{} has no virtual IP to knock at", group.id))
+        Trouble::new(Exit::Error, format!("{} has no virtual IP to probe", group.id))
             .help("choose a group that has one")
     })
 }
@@ -335,10 +345,11 @@ fn plan(
     (cable, fence): (Option<String>, Option<String>),
 ) -> String {
     let node = group.node.as_deref().unwrap_or_default();
-    let kill = if options.kill { format!(" Then hearthd is killed on {}.", status.local) } else { String::new() };
+    let kill = if options.kill { format!(" Then hearthd will be killed on {}.", status.local) } else { String::new() };
     let (cable, fence) = (cable.unwrap_or_default(), fence.unwrap_or_default());
     format!(
-        "{} is moved away from {node} and back: its clients lose it twice, and sessions in it break.{cable}{kill}{fence}",
+        "{} will be moved away from {node} and back. Its clients will be interrupted twice, and open sessions will \
+         break.{cable}{kill}{fence}",
         clean(&group.id)
     )
 }
@@ -350,7 +361,7 @@ fn confirm(plan: &str, options: &DrillOptions) -> Result<(), Trouble> {
     write_out(&format!("{plan}\nType yes to begin: "))?;
     let mut answer = String::new();
     if std::io::stdin().lock().read_line(&mut answer).is_err() || answer.trim() != "yes" {
-        return Err(Trouble::new(Exit::False, "not confirmed: nothing was moved").help("in a script: --yes"));
+        return Err(Trouble::new(Exit::False, "not confirmed: nothing was moved").help("in a script, add --yes"));
     }
     Ok(())
 }
@@ -403,9 +414,9 @@ fn told(outcomes: &[Outcome], before: &[Value], kept: std::io::Result<()>, here:
         }
         page.end();
     }
-    page.line(Tone::Dim, &format!("As felt on {here}, to about 35 ms."));
+    page.line(Tone::Dim, &format!("Measured from {here}, with a resolution of about 35 ms."));
     if let Err(error) = kept {
-        page.line(Tone::Warn, &format!("The figures are not kept: {error}"));
+        page.line(Tone::Warn, &format!("The results could not be saved: {error}"));
     }
     page.text().to_owned()
 }

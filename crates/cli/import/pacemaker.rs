@@ -108,7 +108,7 @@ fn explain(item: &Item) -> (Verdict, String) {
             "the new key only authenticates. To encrypt heartbeats, write `aes-siv` for `sha256` in authkeys",
         ),
         "auto_tie_breaker" | "last_man_standing" if item.word(1) != "0" => {
-            (Verdict::Warning, "is left out; see hearth-split-brain(7)")
+            (Verdict::Warning, "ignored; see hearth-split-brain(7)")
         }
         "two_node" => (Verdict::Dropped, "two nodes always follow the rules of a pair"),
         "logging" => (Verdict::Dropped, "Hearth logs to the journal"),

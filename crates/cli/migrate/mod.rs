@@ -30,7 +30,7 @@ const POLL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 pub(crate) struct MigrateOptions {
-    /// All nodes, as ssh knows them
+    /// The ssh host names of all nodes
     #[arg(required = true, num_args = 2..=32, value_name = "HOST")]
     hosts: Vec<String>,
     /// Return to the old cluster manager, or cancel a migration that was interrupted
@@ -95,7 +95,7 @@ fn confirm(options: &MigrateOptions) -> Result<bool, Trouble> {
     if options.dry_run {
         write_out("Dry run: nothing was changed.\n")?;
     } else if !options.yes && !crate::configure::confirmed(true)? {
-        return Err(Trouble::new(Exit::False, "not confirmed: nothing was changed").help("in a script: --yes"));
+        return Err(Trouble::new(Exit::False, "not confirmed: nothing was changed").help("in a script, add --yes"));
     }
     Ok(!options.dry_run)
 }

@@ -111,8 +111,9 @@ pub(super) fn make(nodes: &mut Nodes, from: Manager) -> Result<Plan, Trouble> {
     files.extend((from != Manager::Heartbeat).then(new_authkeys).transpose()?);
     let inspection = require_all_nodes(nodes, &files)?;
     if from != Manager::Pacemaker && inspection.deadtime < DEADTIME_MIN {
-        let text =
-            format!("{from} takes over after less than {DEADTIME_MIN:?}, which is too fast to end it on all nodes");
+        let text = format!(
+            "{from} fails over in less than {DEADTIME_MIN:?}, which leaves too little time to stop it on all nodes"
+        );
         return Err(refusal(text, "raise advert_int or deadtime on all nodes first"));
     }
     let mut text = clean_lines(inspection.warnings.trim_end());
@@ -122,8 +123,8 @@ pub(super) fn make(nodes: &mut Nodes, from: Manager) -> Result<Plan, Trouble> {
     }
     let _ = writeln!(
         text,
-        "  {from} is ended on {} and will not start again. hearthd adopts what is running, and starts at boot.\n  \
-         Nothing is stopped or started. For some seconds, nothing can fail over.",
+        "  {from} will be terminated on {} and will not start again. hearthd will adopt the running resources, and \
+         will start at boot.\n  No resource is stopped or started. Failover is unavailable for a few seconds.",
         nodes.names()
     );
     write_out(&text)?;

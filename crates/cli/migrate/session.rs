@@ -29,7 +29,8 @@ pub(super) struct Nodes {
 }
 
 pub(super) fn unexpected() -> Trouble {
-    Trouble::new(Exit::Error, "a node gave an unexpected answer").help("install the same release of Hearth everywhere")
+    Trouble::new(Exit::Error, "a node sent an unexpected response")
+        .help("install the same release of Hearth everywhere")
 }
 
 impl Session {
@@ -70,7 +71,7 @@ impl Session {
         let _ = self.child.stderr.take().map(|mut errors| errors.read_to_string(&mut said));
         let said =
             Some(said.trim()).filter(|said| !said.is_empty()).map(|said| format!(": {said}")).unwrap_or_default();
-        Trouble::new(Exit::Error, format!("{} does not answer{said}", self.host.name()))
+        Trouble::new(Exit::Error, format!("{} does not respond{said}", self.host.name()))
     }
 
     pub(super) fn ask(&mut self, request: &Request) -> Result<Response, Trouble> {
@@ -110,7 +111,7 @@ impl Nodes {
         for host in hosts {
             let mut session = Session::open(host)?;
             let help = |trouble: Trouble| {
-                trouble.help(format!("this must work without a question: ssh {host} hearth --version"))
+                trouble.help(format!("this command must work without a prompt: ssh {host} hearth --version"))
             };
             let Response::Facts(facts) = session.ask(&Request::Survey).map_err(help)? else { return Err(unexpected()) };
             if facts.version != env!("CARGO_PKG_VERSION") {

@@ -14,11 +14,11 @@ pub(super) const HELP: &str = "\
 usage: cibadmin --query [--local] [--scope SECTION | --xpath PATH]
 
   -Q, --query           print nodes, attributes, resources and preferences as XML
-  -l, --local           accepted: every node knows all of it
+  -l, --local           ignored: every node has the whole cluster state
   -o, --scope SECTION   print only one section, such as nodes, resources or status
   -A, --xpath PATH      print only the matching elements
 Parameters, operations and the constraints of resources.crm are left out: `hearth configure show` prints them.
-This is Hearth answering by another cluster's name. All else is answered with the command of Hearth that does it.
+Hearth emulates this Pacemaker tool. Any other option prints the Hearth command to use instead.
 ";
 
 const OPTIONS: &[Known] = &[

@@ -35,10 +35,10 @@ usage: cl_status SUB-COMMAND [OPTIONS] [ARGUMENTS]
   hblinkstatus NODE LINK        up or dead
   clientstatus NODE CLIENT      always offline: Hearth has no clients of this kind
   rscstatus                     none, local, foreign, all, transition
-  hbparameter -p NAME           what ha.cf says of NAME
+  hbparameter -p NAME           the value of NAME in ha.cf
 
-  -m  print sentences for people
-This is Hearth answering by the old name; see also: hearth status
+  -m  print human-readable sentences
+Hearth emulates this Heartbeat tool; see also: hearth status
 ";
 
 /// Options of all sub-commands, as getopt(3) would take them anywhere on the line.

@@ -16,14 +16,14 @@ const DISCONNECTED: u8 = 102;
 const FAILED: u8 = 1;
 
 pub(super) const HELP: &str = "\
-usage: crm_mon [-1|-X|--as-html=FILE] [options of the display]
+usage: crm_mon [-1|-X|--as-html=FILE] [display options]
 
-  -1, --one-shot       print the status once; else again at each change
+  -1, --one-shot       print the status once, instead of at each change
   -X, --as-xml         print it once as Pacemaker's older XML; --output-as=xml prints the current one
       --as-html=FILE   write it once as a page; --output-as=html prints the page
 Options that only change the display (-r -n -f -A -R -t -c -o -m -L -D -b -j -i -I -U -N -V, their long names, --node and
 --resource) are accepted: the whole status is shown.
-This is Hearth answering by another cluster's name; see also: hearth status --help
+Hearth emulates this Pacemaker tool; see also: hearth status --help
 ";
 
 /// Options that only change the display, by letter and by name, and whether a value follows.

@@ -10,25 +10,25 @@ use std::path::Path;
 pub(super) const STANDBY_HELP: &str = "\
 usage: hb_standby [all|foreign|local|failback]
 
-  all        everything that runs here (also without a word)
-  local      what prefers this node
-  foreign    what prefers another node
+  all        all groups on this node (default)
+  local      groups that prefer this node
+  foreign    groups that prefer another node
   failback   the same as foreign
 
-The order is given and its end is not waited for; `hearth standby` waits and says what came of it.
-This is Hearth answering by the old name; see also: hearth standby --help
+This command does not wait for the move; `hearth standby` waits and reports the result.
+Hearth emulates this Heartbeat tool; see also: hearth standby --help
 ";
 
 pub(super) const TAKEOVER_HELP: &str = "\
 usage: hb_takeover [all|foreign|local|failback]
 
-  all        everything that runs elsewhere (also without a word)
-  local      what prefers this node
-  foreign    what prefers another node
+  all        all groups on other nodes (default)
+  local      groups that prefer this node
+  foreign    groups that prefer another node
   failback   the same as local
 
-The order is given and its end is not waited for; `hearth takeover` waits and says what came of it.
-This is Hearth answering by the old name; see also: hearth takeover --help
+This command does not wait for the move; `hearth takeover` waits and reports the result.
+Hearth emulates this Heartbeat tool; see also: hearth takeover --help
 ";
 
 /// `hb_standby [all|foreign|local|failback]`; returns the exit code.
@@ -41,7 +41,7 @@ pub(crate) fn standby(socket: &Path, arguments: &[String]) -> u8 {
 /// `hb_takeover [all|foreign|local|failback]`, meant from this node; returns the exit code.
 pub(crate) fn takeover(socket: &Path, arguments: &[String]) -> u8 {
     run("hb_takeover", TAKEOVER_HELP, socket, arguments, |word, which| {
-        // `failback` brings home what prefers this node; Heartbeat's own took all, an oversight (docs/cli.md).
+        // `failback` brings home groups that prefer this node; Heartbeat's own took all, an oversight (docs/cli.md).
         let which = if word == "failback" { Which::Local } else { which };
         (String::new(), Request::Takeover { which: seen_from_giver(which), wait: false })
     })

@@ -35,7 +35,7 @@ struct Row {
 pub(crate) fn run(file: Option<&Path>, json: bool, exit_code: bool, look: &Look) -> Result<Exit, Trouble> {
     let clusters = read(&file.map_or_else(default_file, Path::to_owned))?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Trouble::new(Exit::Error, format!("cannot ask anybody: {error}")))?;
+    let runtime = runtime.map_err(|error| Trouble::new(Exit::Error, format!("cannot query the clusters: {error}")))?;
     let mut rows = runtime.block_on(async {
         clusters.into_iter().map(|(name, hosts)| ask(name, hosts)).collect::<JoinSet<_>>().join_all().await
     });
@@ -69,7 +69,7 @@ fn default_file() -> PathBuf {
 fn read(file: &Path) -> Result<Vec<(String, Vec<Host>)>, Trouble> {
     let unusable = |reason: &str| {
         Trouble::new(Exit::Configuration, format!("the list of clusters cannot be read: {}: {reason}", file.display()))
-            .help("one line for each cluster: its name, then its nodes as ssh knows them:")
+            .help("write one line for each cluster: its name, then the ssh host names of its nodes, such as")
             .help("shop web1.example.org web2.example.org")
     };
     let text =
@@ -89,7 +89,7 @@ fn read(file: &Path) -> Result<Vec<(String, Vec<Host>)>, Trouble> {
         let Some(name) = words.next() else { continue };
         let hosts = words.map(Host::new).collect::<Result<Vec<_>, _>>().map_err(|trouble| invalid(&trouble.text))?;
         if hosts.is_empty() {
-            return Err(invalid(&format!("{name} has no nodes")).help("write its nodes behind its name"));
+            return Err(invalid(&format!("{name} has no nodes")).help("list its nodes after its name"));
         }
         clusters.push((name.to_owned(), hosts));
     }
@@ -120,7 +120,7 @@ async fn status(host: Host) -> Result<(Host, Status), String> {
     let mut command = Command::new(ssh());
     command.args(OPTIONS).args(["-o", "BatchMode=yes", "--", host.name(), "hearth status --json"]);
     let output = timeout(PATIENCE, command.stdin(Stdio::null()).kill_on_drop(true).output()).await;
-    let output = output.map_err(|_| format!("{} does not answer within {} s", host.name(), PATIENCE.as_secs()))?;
+    let output = output.map_err(|_| format!("{} did not respond within {} s", host.name(), PATIENCE.as_secs()))?;
     let output = output.map_err(|error| super::not_started(&error).text)?;
     if output.status.success() {
         let status = serde_json::from_slice(&output.stdout);
@@ -128,7 +128,7 @@ async fn status(host: Host) -> Result<(Host, Status), String> {
     }
     // The first line says what is wrong, the others the way out.
     let said = String::from_utf8_lossy(&output.stderr);
-    let said = said.trim().lines().next().unwrap_or("no answer").trim_start_matches("hearth: ");
+    let said = said.trim().lines().next().unwrap_or("no response").trim_start_matches("hearth: ");
     Err(format!("{}: {said}", host.name()))
 }
 

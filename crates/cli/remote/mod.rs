@@ -39,7 +39,7 @@ impl Host {
             || name.split('@').any(|part| part.starts_with('-'))
             || name.chars().any(|c| c.is_whitespace() || c.is_control())
         {
-            return Err(Trouble::new(Exit::Usage, format!("`{}` is no name of a machine", clean(name))));
+            return Err(Trouble::new(Exit::Usage, format!("`{}` is not a valid host name", clean(name))));
         }
         Ok(Host(name.to_owned()))
     }
@@ -82,9 +82,10 @@ impl Host {
         let said = said.trim();
         match output.status.code() {
             Some(0) if !matches!(written, Some(Err(_))) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-            Some(NOT_REACHED) => Err(Trouble::new(Exit::Error, format!("{} is not reached: {said}", self.0))
-                .help(format!("this must work without a question: ssh {} true", quoted(self.0.as_ref()).display()))),
-            _ => Err(Trouble::new(Exit::Error, format!("{} answers: {said}", self.0))),
+            Some(NOT_REACHED) => Err(Trouble::new(Exit::Error, format!("cannot connect to {}: {said}", self.0)).help(
+                format!("this command must work without a prompt: ssh {} true", quoted(self.0.as_ref()).display()),
+            )),
+            _ => Err(Trouble::new(Exit::Error, format!("the command failed on {}: {said}", self.0))),
         }
     }
 }

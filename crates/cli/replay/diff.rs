@@ -32,7 +32,7 @@ fn compare(path: &mut String, before: &Value, after: &Value, found: &mut Vec<Str
         match (one, other) {
             (Some(one), Some(other)) => compare(path, one, other, found),
             (None, Some(new)) => found.push(format!("{path}: new: {}", short(new))),
-            (Some(old), None) => found.push(format!("{path}: gone: {}", short(old))),
+            (Some(old), None) => found.push(format!("{path}: removed: {}", short(old))),
             (None, None) => {}
         }
         path.truncate(length);

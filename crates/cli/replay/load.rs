@@ -12,7 +12,7 @@ const SIZE_MAX: u64 = 2 << 30;
 pub(crate) fn bytes(path: &Path) -> Result<Vec<u8>, Trouble> {
     let unreadable = |error: std::io::Error| {
         Trouble::new(Exit::Error, format!("{}: {error}", path.display()))
-            .help("hearthd keeps its recording in /var/lib/hearth/recording, readable for root")
+            .help("hearthd keeps its recordings in /var/lib/hearth/recording, which only root can read")
     };
     let facts = std::fs::metadata(path).map_err(unreadable)?;
     if !facts.is_dir() {
@@ -40,8 +40,8 @@ pub(crate) fn bytes(path: &Path) -> Result<Vec<u8>, Trouble> {
         parts.push(bytes);
     }
     if parts.is_empty() {
-        return Err(Trouble::new(Exit::Error, format!("{}: there is no recording in this folder", path.display()))
-            .help("hearthd keeps its recording in /var/lib/hearth/recording, unless ha.cf says `record off`"));
+        return Err(Trouble::new(Exit::Error, format!("{}: there is no recording in this directory", path.display()))
+            .help("hearthd keeps its recordings in /var/lib/hearth/recording, unless ha.cf has `record off`"));
     }
     parts.reverse();
     Ok(parts.concat())
@@ -50,10 +50,10 @@ pub(crate) fn bytes(path: &Path) -> Result<Vec<u8>, Trouble> {
 /// Says why a recording is not lived through.
 pub(crate) fn refused(path: &Path, error: ReplayError) -> Trouble {
     let help = match &error {
-        ReplayError::Read(ReadError::Foreign) => "name a file of /var/lib/hearth/recording, or that folder",
-        ReplayError::Read(ReadError::Empty | ReadError::Damaged(_)) => "other parts of the same run may be whole",
+        ReplayError::Read(ReadError::Foreign) => "name /var/lib/hearth/recording, or a file in it",
+        ReplayError::Read(ReadError::Empty | ReadError::Damaged(_)) => "other files of the same run may be intact",
         ReplayError::Read(ReadError::Format(_) | ReadError::Unknown(_)) | ReplayError::Begin { .. } => {
-            "use the hearth of the version that recorded it"
+            "replay it with the version of hearth that recorded it"
         }
     };
     Trouble::new(Exit::Error, format!("{}: {error}", path.display())).help(help)

@@ -55,8 +55,11 @@ pub(crate) fn run(options: &ReplayOptions, look: &Look) -> Result<Exit, Trouble>
         }
     }
     if options.compare && telling.inputs == 0 {
-        return Err(Trouble::new(Exit::Error, format!("{}: it holds no input to compare", options.file.display()))
-            .help("other parts of the same run may hold some: name the folder"));
+        return Err(Trouble::new(
+            Exit::Error,
+            format!("{}: the recording contains no inputs to compare", options.file.display()),
+        )
+        .help("other files of the same run may contain inputs; name their directory"));
     }
     write_out(&telling.verdict(options)?)?;
     // Another version may decide differently, and tells the story all the same.
@@ -121,7 +124,8 @@ impl Telling<'_> {
         let mut text = String::new();
         if !step.agrees && self.differs.is_none() {
             let warning = format!(
-                "From here on, input {}, this version does not do what the node did: what follows need not have happened.",
+                "From input {} on, this version behaves differently from the recorded node, so the following events \
+                 may not have happened.",
                 step.number
             );
             match (options.compare, options.json) {
@@ -165,24 +169,25 @@ impl Telling<'_> {
         let node = head.node.as_str();
         if options.compare {
             match &self.differs {
-                None => {
-                    page.line(Tone::Good, &format!("The same: {}, and all that {node} ordered.", inputs(self.inputs)))
-                }
+                None => page.line(
+                    Tone::Good,
+                    &format!("Identical: {} replayed, and every output of {node} matches.", inputs(self.inputs)),
+                ),
                 Some(step) => page.line(Tone::Bad, &self.difference(step)),
             };
         } else {
             let last = clock::local(replay.wall_ms(replay.now()), &look.zone).strftime("%H:%M:%S.%3f").to_string();
             page.line(Tone::Dim, &format!("({} of {node}, the last at {last})", inputs(self.inputs)));
             if self.is_over {
-                page.line(Tone::Warn, "The recording ends before the moment that --until names.");
+                page.line(Tone::Warn, "The recording ends before the point given with --until.");
             }
         }
         if replay.missing() > 0 {
             let missing = inputs(replay.missing());
-            page.line(Tone::Warn, &format!("Missing: {missing}. The disk did not keep up, or a file is not there."));
+            page.line(Tone::Warn, &format!("Missing: {missing}. The disk was too slow, or a file is missing."));
         }
         if replay.is_cut() {
-            page.line(Tone::Dim, "(cut off in the middle of a write: the daemon was killed, or still runs)");
+            page.line(Tone::Dim, "(truncated during a write: hearthd was killed, or is still running)");
         }
         Ok(page.text().to_owned())
     }
@@ -192,8 +197,8 @@ impl Telling<'_> {
         let version = self.replay.head().map_or("", |head| head.version.as_str());
         let orders = words::orders(&step.outputs);
         format!(
-            "Not the same from input {} on, at {at}: {}. This version orders {}; the node, hearth {version}, was told or \
-             ordered something else.",
+            "Different from input {} on, at {at}: {}. This version outputs {}; the recorded node (hearth {version}) \
+             had another input or output.",
             step.number,
             words::input(&step.input),
             if orders.is_empty() { "nothing".to_owned() } else { orders.join(", ") },

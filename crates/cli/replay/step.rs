@@ -22,16 +22,16 @@ const PLACES: usize = 64;
 const LINES: usize = 60;
 
 const HELP: &str = "\
-next [N]        the next input, or the next N; an empty line does the same
-event           on to the next input from which an event followed
-back [N]        one input back, or N
-goto N          to the moment behind input N
-until WHEN      on to a time (14:05:03.250) or to an event by its number
-status          what the node believed then, as hearth status shows it
-why RESOURCE    why it was where it was, as hearth why says it
-state [PATH]    the node's whole state as JSON, or what a path of it holds: lease.term
-diff [N [M]]    what changed in the state since the input before, since input N, or between N and M
-quit            end
+next [N]        replay the next input, or the next N; an empty line does the same
+event           continue to the next input that caused an event
+back [N]        go back one input, or N
+goto N          go to the point just after input N
+until WHEN      continue to a time (14:05:03.250) or to an event number
+status          show the node's hearth status at this point
+why RESOURCE    explain a resource's placement at this point, like hearth why
+state [PATH]    print the node's state as JSON, or one part of it, such as lease.term
+diff [N [M]]    show state changes since the previous input, since input N, or between N and M
+quit            exit
 ";
 
 type Refused<'a> = &'a dyn Fn(ReplayError) -> Trouble;
@@ -87,7 +87,7 @@ fn usage(text: impl Into<String>) -> Trouble {
 }
 
 fn number(word: &str) -> Result<u64, Trouble> {
-    word.parse().map_err(|_| usage(format!("`{word}` is no number")))
+    word.parse().map_err(|_| usage(format!("`{word}` is not a number")))
 }
 
 impl<'a> Session<'a> {
@@ -118,7 +118,7 @@ impl<'a> Session<'a> {
     fn beginning(&self) -> String {
         let Some(head) = self.replay.head() else { return String::new() };
         let date = clock::date(head.wall_ms, &self.look.zone);
-        format!("{}, hearth {}, from {date}, behind input {}\n", head.node, head.version, self.replay.number())
+        format!("{}, hearth {}, from {date}, after input {}\n", head.node, head.version, self.replay.number())
     }
 
     fn step(&mut self) -> Result<Option<Step>, Trouble> {
@@ -181,11 +181,15 @@ impl<'a> Session<'a> {
         page.line(Tone::Head, &format!("input {} at {at}: {}", step.number, words::input(&step.input)));
         let orders = words::orders(&step.outputs);
         if !orders.is_empty() {
-            page.line(Tone::Dim, &format!("  orders: {}", orders.join(", ")));
+            page.line(Tone::Dim, &format!("  outputs: {}", orders.join(", ")));
         }
         match self.differs {
-            Some(first) if first == step.number => page.line(Tone::Bad, "  from here on this is not what the node did"),
-            Some(first) if !step.agrees => page.line(Tone::Dim, &format!("  (not as the node since input {first})")),
+            Some(first) if first == step.number => {
+                page.line(Tone::Bad, "  from here on, the replay differs from the recording")
+            }
+            Some(first) if !step.agrees => {
+                page.line(Tone::Dim, &format!("  (differs from the recording since input {first})"))
+            }
             _ => {}
         }
         page.text().to_owned()
@@ -195,7 +199,7 @@ impl<'a> Session<'a> {
     fn seek(&mut self, to: u64) -> Result<Option<Step>, Trouble> {
         if to < self.replay.number() {
             let place = self.places.iter().rev().find(|place| place.number() <= to).cloned();
-            let place = place.ok_or_else(|| usage("the recording begins behind that input"))?;
+            let place = place.ok_or_else(|| usage("the recording begins after that input"))?;
             self.replay.return_to(&place).map_err(self.refused)?;
             self.drawing = Drawing::default();
         }
@@ -215,7 +219,9 @@ impl<'a> Session<'a> {
     }
 
     fn controller(&self) -> Result<&Controller, Trouble> {
-        self.replay.controller().ok_or_else(|| usage("inputs are missing here: nothing is known until the next part"))
+        self.replay.controller().ok_or_else(|| {
+            usage("inputs are missing here, so the state is unknown until the next part of the recording")
+        })
     }
 
     fn status(&self) -> Result<String, Trouble> {
@@ -250,7 +256,7 @@ impl<'a> Session<'a> {
                 _ => {}
             }
         }
-        Err(usage("the node gives no reason"))
+        Err(usage("no explanation is available"))
     }
 
     fn state(&self) -> Result<Value, Trouble> {
@@ -289,5 +295,5 @@ impl<'a> Session<'a> {
 }
 
 fn at_work() -> Trouble {
-    usage("the node is in the middle of something here: go one input on")
+    usage("the state is not available during this step; use `next` and try again")
 }

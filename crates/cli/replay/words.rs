@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 pub(crate) fn input(input: &Input) -> String {
     match input {
         Input::Packet { link, message: Message::Heartbeat(heartbeat), .. } => {
-            format!("a heartbeat of {} on link {}", heartbeat.from, link.0)
+            format!("heartbeat from {} on link {}", heartbeat.from, link.0)
         }
         Input::Packet { link, message: Message::Segment(segment), .. } => {
-            format!("segment {} of {} on link {}", segment.number, segment.from, link.0)
+            format!("segment {} from {} on link {}", segment.number, segment.from, link.0)
         }
         Input::Refused { link, reason, source, count } => {
             format!("{count} packets from {source} were refused on link {}: {reason}", link.0)
@@ -24,73 +24,73 @@ pub(crate) fn input(input: &Input) -> String {
         Input::AddressHome { resource, interface: None } => format!("{resource} belongs on no interface"),
         Input::ForeignAddresses(all) => format!("this node has {} virtual IPs that Hearth did not add", all.len()),
         Input::ProcessEnded { resource } => format!("{resource} may have changed, or one of its processes has ended"),
-        Input::Watched { resource } => format!("{resource} is watched from its present operation on"),
+        Input::Watched { resource } => format!("{resource} is watched from its current operation on"),
         Input::PingAnswered { target, .. } => format!("ping node {target} answered"),
         Input::OpFinished(result) => match &result.outcome {
             OpOutcome::Failed { message, .. } => format!("operation {} failed: {message}", result.id.0),
             outcome => format!("operation {} ended: {outcome:?}", result.id.0),
         },
-        Input::FenceFinished { id, result: Ok(said), .. } => format!("fence order {} is done: {said}", id.0),
-        Input::FenceFinished { id, result: Err(why), .. } => format!("fence order {} failed: {why}", id.0),
-        Input::AlertFinished { id, result: Ok(_), .. } => format!("alert {} has arrived", id.0),
+        Input::FenceFinished { id, result: Ok(said), .. } => format!("fence request {} succeeded: {said}", id.0),
+        Input::FenceFinished { id, result: Err(why), .. } => format!("fence request {} failed: {why}", id.0),
+        Input::AlertFinished { id, result: Ok(_), .. } => format!("alert {} was delivered", id.0),
         Input::AlertFinished { id, result: Err(why), .. } => format!("alert {} failed: {why}", id.0),
-        Input::WireRound { resources } => format!("the wire was asked for {}", list(resources)),
-        Input::WireAsked { resource } => format!("the wire was asked for {resource}"),
+        Input::WireRound { resources } => format!("the network was probed for {}", list(resources)),
+        Input::WireAsked { resource } => format!("the network was probed for {resource}"),
         Input::WireAnswered { resource, hardware } => format!("{hardware} answered for {resource}"),
-        Input::WireTrouble { resource, trouble } => format!("the wire cannot be asked for {resource}: {trouble}"),
+        Input::WireTrouble { resource, trouble } => format!("cannot probe the network for {resource}: {trouble}"),
         Input::PeerAnswered { node, .. } => format!("an address of {node} answered"),
-        Input::Planned { number } => format!("placement {number} is made"),
+        Input::Planned { number } => format!("placement {number} is complete"),
         Input::Repeated { of, number, .. } => {
-            format!("heartbeat {} went out {} more times: a decision took long", of.0, number.0.saturating_sub(of.0))
+            format!("heartbeat {} was repeated {} times during a slow decision", of.0, number.0.saturating_sub(of.0))
         }
         Input::Pulsed(pulsed) => {
             let sent = pulsed.steps.iter().filter(|step| matches!(step, PulseStep::Sent(_))).count();
-            format!("at rest, heartbeats sent: {sent}, received: {}", pulsed.steps.len() - sent)
+            format!("idle, heartbeats sent: {sent}, received: {}", pulsed.steps.len() - sent)
         }
-        Input::FenceTimeouts(advised) => format!("the fence agents ask for these timeouts: {advised:?}"),
+        Input::FenceTimeouts(advised) => format!("the fence agents recommend these timeouts: {advised:?}"),
         Input::WallClock { .. } => "the wall clock was read".to_owned(),
-        Input::Rhythm { .. } => "a peer beats now".to_owned(),
-        Input::Listening(true) => "a medium is open".to_owned(),
-        Input::Listening(false) => "no medium is open".to_owned(),
+        Input::Rhythm { .. } => "a peer's heartbeat timing was observed".to_owned(),
+        Input::Listening(true) => "a heartbeat path is open".to_owned(),
+        Input::Listening(false) => "no heartbeat path is open".to_owned(),
         Input::PeerRefused { node, reason, .. } => {
-            format!("a packet that says it is of {node} was refused: {}", reason.name())
+            format!("a packet that claims to be from {node} was refused: {}", reason.name())
         }
         Input::AddressChanged { resource, change } => format!("{resource} was changed: {change:?}"),
-        Input::GateSeen { whole: true, .. } => "the gate is whole".to_owned(),
+        Input::GateSeen { whole: true, .. } => "the address gate is intact".to_owned(),
         Input::GateSeen { whole: false, trouble } => {
-            format!("the gate is not whole: {}", trouble.as_deref().unwrap_or("no reason"))
+            format!("the address gate is not intact: {}", trouble.as_deref().unwrap_or("no reason"))
         }
         Input::WatchdogSeen(Ok(armed)) => format!("the watchdog is armed: {}", armed.driver),
         Input::SlotSeen(Ok(seen)) => match &seen.pill {
-            Some(by) => format!("a poison pill of {by} is in this machine's slot"),
-            None => "this machine's slot on the shared disk was looked at".to_owned(),
+            Some(by) => format!("a poison pill from {by} is in this node's slot"),
+            None => "this node's slot on the shared disk was read".to_owned(),
         },
         Input::TiebreakerSeen(Ok(seen)) => match seen.holder {
-            ClaimHolder::Nobody => "the tiebreaker favours nobody".to_owned(),
-            ClaimHolder::Ours => "the tiebreaker favours this node".to_owned(),
-            ClaimHolder::Theirs => "the tiebreaker favours the other node".to_owned(),
+            ClaimHolder::Nobody => "no node holds the disk lock".to_owned(),
+            ClaimHolder::Ours => "this node holds the disk lock".to_owned(),
+            ClaimHolder::Theirs => "the peer holds the disk lock".to_owned(),
         },
         Input::TiebreakerSeen(Err(trouble)) => format!("the tiebreaker cannot be used: {trouble}"),
-        Input::SlotSeen(Err(trouble)) => format!("this machine's slot cannot be used: {trouble}"),
+        Input::SlotSeen(Err(trouble)) => format!("this node's slot cannot be used: {trouble}"),
         Input::WatchdogSeen(Err(trouble)) => format!("the watchdog is not armed: {trouble}"),
-        Input::SelfFenceSeen(Ok(())) => "this machine can reset itself".to_owned(),
-        Input::SelfFenceSeen(Err(trouble)) => format!("this machine does not reset itself: {trouble}"),
+        Input::SelfFenceSeen(Ok(())) => "this node can reset itself".to_owned(),
+        Input::SelfFenceSeen(Err(trouble)) => format!("this node cannot reset itself: {trouble}"),
         Input::Persisted { ticket } => format!("write {ticket} is durable"),
         Input::PersistFailed { ticket, error } => format!("write {ticket} failed: {error}"),
-        Input::Request { request, by, .. } => format!("{by} asked: {request:?}"),
+        Input::Request { request, by, .. } => format!("request from {by}: {request:?}"),
         Input::PeerAddress { node, address } => format!("{node} has the address {address}"),
-        Input::RequestEnded { token } => format!("whoever asked request {token} is gone"),
-        Input::Reconfigured(_) | Input::Installed { .. } => "the files were read again".to_owned(),
+        Input::RequestEnded { token } => format!("the client of request {token} has disconnected"),
+        Input::Reconfigured(_) | Input::Installed { .. } => "the configuration was reloaded".to_owned(),
         Input::CheckResult { name, result } => {
             format!("{name}: {}", result.as_ref().err().map_or("passes", String::as_str))
         }
         Input::HookFailed { text, .. } => text.clone(),
         Input::NotInstalled { number, reason } => format!("version {number} is not in effect: {reason}"),
         Input::ToPeer { node, payload } => format!("{} encrypted bytes for {node}", payload.len()),
-        Input::ListChanged { id, result: Ok(_) } => format!("change {id} of the list of nodes can be, or was, written"),
-        Input::ListChanged { id, result: Err(why) } => format!("change {id} of the list of nodes failed: {why}"),
-        Input::Deadline => "a deadline came due".to_owned(),
-        Input::Shutdown { by } => format!("{by} asks for a stop"),
+        Input::ListChanged { id, result: Ok(_) } => format!("node list change {id} was validated or written"),
+        Input::ListChanged { id, result: Err(why) } => format!("node list change {id} failed: {why}"),
+        Input::Deadline => "a timer expired".to_owned(),
+        Input::Shutdown { by } => format!("{by} requested a shutdown"),
     }
 }
 
@@ -130,43 +130,45 @@ fn one(output: &Output) -> Option<String> {
         Output::Alert { alert, program, recipient, .. } => {
             format!("alert {} to {program} {}", alert.name(), recipient.as_deref().unwrap_or_default())
         }
-        Output::GateTick { resources, .. } => format!("gate stays open for {}", list(&**resources)),
-        Output::GateShut { resources } => format!("gate shuts for {}", list(resources)),
-        Output::RenewLifetime { resources, .. } => format!("lifetime renewed of {}", list(&**resources)),
-        Output::Slot { order: Some(order) } => format!("look at the slot on {}", order.device),
+        Output::GateTick { resources, .. } => format!("keep the address gate open for {}", list(&**resources)),
+        Output::GateShut { resources } => format!("close the address gate for {}", list(resources)),
+        Output::RenewLifetime { resources, .. } => format!("renew the address lifetime of {}", list(&**resources)),
+        Output::Slot { order: Some(order) } => format!("read the slot on {}", order.device),
         Output::Tiebreaker { order: Some(order) } => {
             let what = match order.want {
-                ClaimWant::Idle => "look whether it works",
-                ClaimWant::Rest => "give back what is claimed",
-                ClaimWant::Hold { .. } => "claim to go on alone",
+                ClaimWant::Idle => "check the disk",
+                ClaimWant::Rest => "release the disk lock",
+                ClaimWant::Hold { .. } => "acquire the disk lock",
             };
             format!("{what}: tiebreaker {}", order.device)
         }
-        Output::Tiebreaker { order: None } => "ask no tiebreaker any more".to_owned(),
-        Output::Slot { order: None } => "look at no slot any more".to_owned(),
-        Output::PetWatchdog { .. } => "the watchdog is petted".to_owned(),
-        Output::CloseWatchdog => "the watchdog is closed".to_owned(),
-        Output::ResetSelf { what } => format!("reset this machine, which cannot stop {what}"),
+        Output::Tiebreaker { order: None } => "stop using the tiebreaker".to_owned(),
+        Output::Slot { order: None } => "stop reading the slot".to_owned(),
+        Output::PetWatchdog { .. } => "feed the watchdog".to_owned(),
+        Output::CloseWatchdog => "close the watchdog".to_owned(),
+        Output::ResetSelf { what } => format!("reset this node, which cannot stop {what}"),
         Output::AdoptAddresses { resources } => format!("adopt {} addresses", resources.len()),
-        Output::Guard { resources } => format!("gate for {} addresses", resources.len()),
-        Output::AskWire { resources } if resources.is_empty() => "the wire is asked no more".to_owned(),
-        Output::AskWire { resources } => format!("ask the wire for {}", list(resources)),
-        Output::ProbePeer { nodes } if nodes.is_empty() => "the peer is asked no more".to_owned(),
-        Output::ProbePeer { .. } => "ask the peer's addresses".to_owned(),
+        Output::Guard { resources } => format!("install the address gate for {} addresses", resources.len()),
+        Output::AskWire { resources } if resources.is_empty() => "stop probing the network".to_owned(),
+        Output::AskWire { resources } => format!("probe the network for {}", list(resources)),
+        Output::ProbePeer { nodes } if nodes.is_empty() => "stop probing the peer".to_owned(),
+        Output::ProbePeer { .. } => "probe the peer's addresses".to_owned(),
         Output::Announce { resources, .. } => format!("announce {}", list(resources)),
         Output::Persist { ticket, .. } => format!("write {ticket}"),
-        Output::Volatile { .. } | Output::VolatileLease { .. } => "note for the next daemon".to_owned(),
-        Output::ChangeList { id, change, commit: false } => format!("change {id}, of {}: would it go?", change.node()),
-        Output::ChangeList { id, change, commit: true } => format!("change {id}, of {}: write it", change.node()),
-        Output::Plan { number, .. } => format!("make placement {number} on another thread"),
+        Output::Volatile { .. } | Output::VolatileLease { .. } => "save state for the next hearthd process".to_owned(),
+        Output::ChangeList { id, change, commit: false } => {
+            format!("validate node list change {id} ({})", change.node())
+        }
+        Output::ChangeList { id, change, commit: true } => format!("write node list change {id} ({})", change.node()),
+        Output::Plan { number, .. } => format!("compute placement {number} on another thread"),
         Output::ReplyLater { token, .. } => format!("answer request {token} from another thread"),
-        Output::WriteResources { id, .. } => format!("change {id}, of resources.crm: write it"),
-        Output::Reply { token, .. } => format!("answer to request {token}"),
+        Output::WriteResources { id, .. } => format!("write change {id} to resources.crm"),
+        Output::Reply { token, .. } => format!("respond to request {token}"),
         Output::InstallVersion { version, .. } => format!("install version {}", version.number),
         Output::RunChecks { checks } => format!("run {} node checks", checks.len()),
         Output::Notify(change) => format!("notify {} {}", change.name, change.state.as_str()),
         Output::FromPeer { node, payload } => format!("{} encrypted bytes from {node}", payload.len()),
-        Output::Halt { reason } => format!("end: {reason}"),
+        Output::Halt { reason } => format!("exit: {reason}"),
         Output::Event(_) => return None,
     })
 }

@@ -45,7 +45,7 @@ impl Archive {
 
     /// Notes that something is not in the report, and why.
     pub(super) fn omit(&mut self, what: &str, why: &str) {
-        let _ = write!(self.notes, "\nWithout {what}: {why}.");
+        let _ = write!(self.notes, "\nOmitted {what}: {why}.");
     }
 
     /// Masks all files, and omits those in which a known secret remains.

@@ -30,12 +30,12 @@ const LOG: u64 = 8 << 20;
 
 #[derive(Debug, Args)]
 pub(crate) struct ReportOptions {
-    /// Where to write it; `-`: to stdout [default: hearth-NODE-TIME.tar in this directory]
+    /// File to write; `-` writes to stdout [default: hearth-NODE-TIME.tar in the current directory]
     pub(crate) file: Option<PathBuf>,
     /// Directory of ha.cf, haresources and authkeys
     #[arg(long, short, value_name = "DIR", default_value = "/etc/ha.d")]
     pub(crate) directory: PathBuf,
-    /// How far back the system's journal is taken, as `journalctl --since` has it
+    /// Include the system journal from this time on, in the format of `journalctl --since`
     #[arg(long, value_name = "WHEN", default_value = "-3 days", allow_hyphen_values = true)]
     pub(crate) since: String,
 }
@@ -157,10 +157,10 @@ fn summary(report: &Finished, configuration: &Configuration, file: &Path) -> Str
             "Warning: {path} is unreadable, so the logs were not checked for its secrets; run this as root."
         );
     }
-    text.push_str("Look through it before you give it away: names and addresses are in it.\n");
+    text.push_str("Review the archive before you share it: it contains host names and addresses.\n");
     let runs = report.names.iter().filter(|name| name.ends_with(".rec")).count();
     if runs > 0 {
-        let _ = writeln!(text, "Its newest recording: hearth replay {file}");
+        let _ = writeln!(text, "To replay its newest recording: hearth replay {file}");
     }
     if runs > 1 {
         let _ =
@@ -173,7 +173,7 @@ fn summary(report: &Finished, configuration: &Configuration, file: &Path) -> Str
 fn print(tar: &[u8]) -> Result<(), Trouble> {
     let mut stdout = std::io::stdout();
     if stdout.is_terminal() {
-        let trouble = Trouble::new(Exit::Usage, "an archive is nothing to read on a terminal");
+        let trouble = Trouble::new(Exit::Usage, "refusing to write an archive to a terminal");
         return Err(trouble.help("write: hearth report - >report.tar"));
     }
     let written = stdout.write_all(tar).and_then(|()| stdout.flush());

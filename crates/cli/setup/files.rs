@@ -20,7 +20,7 @@ pub(super) fn files(machines: &[Machine], address: &str, services: &[String]) ->
     let networks = shared(machines);
     if networks.is_empty() {
         let trouble = Trouble::new(Exit::Error, format!("{} share no IPv4 network", names.join(" and ")));
-        return Err(trouble.help("`ip addr` on each shows its networks; two that all are in are best"));
+        return Err(trouble.help("check with `ip addr` on each node; they need one common network, and two are better"));
     }
     let mut ha_cf = format!("node {}\n\n# Heartbeats on every network that all nodes share.\n", names.join(" "));
     for network in &networks {
@@ -38,15 +38,13 @@ pub(super) fn files(machines: &[Machine], address: &str, services: &[String]) ->
     }
     let mut notes = Vec::new();
     if networks.len() == 1 {
-        notes.push(
-            "there is only one path for heartbeats: a second network, or a serial line, is worth its price".into(),
-        );
+        notes.push("there is only one heartbeat path; a second network or a serial line is recommended".into());
     }
     if let Some(gateway) = machines[0].gateway.filter(|gateway| machines.iter().all(|it| it.gateway == Some(*gateway)))
     {
-        let _ = write!(ha_cf, "\n# The router: the service goes to the node that reaches it.\nping {gateway}\n");
+        let _ = write!(ha_cf, "\n# The router. The service runs on a node that can reach it.\nping {gateway}\n");
     }
-    ha_cf.push_str("\n# The service stays where it is when its preferred node is back.\nauto_failback off\n");
+    ha_cf.push_str("\n# The service does not move back when its preferred node returns.\nauto_failback off\n");
     let stateless: Vec<&str> = services.iter().map(String::as_str).filter(|name| is_web_service(name)).collect();
     if machines.len() > 2 && !stateless.is_empty() {
         let line = format!("stateless {}", stateless.join(" "));
@@ -91,7 +89,7 @@ fn shared(machines: &[Machine]) -> Vec<Vec<&Interface>> {
 fn placed(networks: &[Vec<&Interface>], address: &str) -> Result<String, Trouble> {
     let (bare, prefix) = address.split_once('/').unwrap_or((address, ""));
     let usage = || {
-        Trouble::new(Exit::Usage, format!("`{}` is no IPv4 address", crate::page::clean(address)))
+        Trouble::new(Exit::Usage, format!("`{}` is not an IPv4 address", crate::page::clean(address)))
             .help("write: --address 10.0.0.50/24")
     };
     let parsed: Ipv4Addr = bare.parse().map_err(|_| usage())?;
@@ -100,8 +98,8 @@ fn placed(networks: &[Vec<&Interface>], address: &str) -> Result<String, Trouble
         u32::from(parsed) & mask(prefix) == begin
     };
     let Some(network) = networks.iter().find(holds) else {
-        let trouble = Trouble::new(Exit::Error, format!("{bare} is in no network that all nodes share"));
-        return Err(trouble.help("choose a free address of the network in which its clients are"));
+        let trouble = Trouble::new(Exit::Error, format!("{bare} is not in a network that all nodes share"));
+        return Err(trouble.help("choose a free address in the network that the clients use"));
     };
     if let Some(owner) = network.iter().find(|interface| interface.address == parsed) {
         let trouble = Trouble::new(Exit::Error, format!("{bare} is a node's own address ({})", owner.name));
@@ -120,9 +118,9 @@ fn unknown_names(machines: &[Machine]) -> Vec<String> {
             let known = machine.knows.iter().filter(|(name, _)| *name == other.name);
             let right = known.clone().any(|(_, address)| other.interfaces.iter().any(|it| it.address == *address));
             if let (false, Some(interface)) = (right, other.interfaces.first()) {
-                let what = if known.count() == 0 { "does not know" } else { "takes another machine for" };
+                let what = if known.count() == 0 { "cannot resolve" } else { "resolves the wrong address for" };
                 notes.push(format!(
-                    "{} {what} {}; Hearth needs no names, your scripts may: `{} {}` in /etc/hosts there",
+                    "{} {what} {}. Hearth does not need name resolution; if your scripts do, add `{} {}` to /etc/hosts there",
                     machine.name, other.name, interface.address, other.name
                 ));
             }
@@ -162,7 +160,11 @@ mod tests {
         let lines: Vec<&str> = files.ha_cf.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
         let wanted = ["node web1 web2", "bcast eth0", "ucast eth1 10.1.0.2", "ucast ens5 10.1.0.1", "ping 10.0.0.254"];
         assert_eq!(lines[..5], wanted);
-        assert!(matches!(&files.notes[..], [note] if note.starts_with("web1 does not know web2")), "{:?}", files.notes);
+        assert!(
+            matches!(&files.notes[..], [note] if note.starts_with("web1 cannot resolve web2")),
+            "{:?}",
+            files.notes
+        );
         for wrong in ["10.2.0.1", "10.0.0.2", "ten"] {
             assert!(super::files(&machines, wrong, &[]).is_err(), "{wrong}");
         }

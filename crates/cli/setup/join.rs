@@ -22,8 +22,10 @@ pub(crate) fn look(host: &str, node: &str, replace: bool) -> Result<Machine, Tro
     files()?;
     let machine = survey(&Host::new(host)?, &[], replace)?;
     if machine.name != node {
-        let text = format!("{} calls itself {}, not {}", clean(host), clean(&machine.name), clean(node));
-        return Err(Trouble::new(Exit::Error, text).help("nodes are named as `uname -n` prints it there"));
+        let text = format!("the host name of {} is {}, not {}", clean(host), clean(&machine.name), clean(node));
+        return Err(
+            Trouble::new(Exit::Error, text).help("a node name must match the output of `uname -n` on that node")
+        );
     }
     Ok(machine)
 }
@@ -37,7 +39,9 @@ pub(crate) fn join(machine: &Machine) -> Result<(), Trouble> {
     let mut script = files()?;
     script.push_str("hearth check --json || { hearth check >&2; exit 1; }\n");
     let machines = std::slice::from_ref(machine);
-    let missing = |trouble: Trouble| trouble.help(format!("the others have {name} in ha.cf, and wait for it"));
+    let missing = |trouble: Trouble| {
+        trouble.help(format!("the other nodes already have {name} in ha.cf, and are waiting for it"))
+    };
     let checked = steps::write(machines, &script, &|machine, script| machine.host.run(script)).map_err(missing)?;
     super::start(machines, &[]).map_err(missing)?;
     write_out(&format!("{name}: files and key written, hearthd started\n"))?;
@@ -67,7 +71,8 @@ fn files() -> Result<String, Trouble> {
             Err(error) if error.kind() == ErrorKind::NotFound && name != "authkeys" => {}
             Err(error) => {
                 let trouble = Trouble::new(Exit::Error, format!("{FOLDER}/{name}: {error}"));
-                return Err(trouble.help("--ssh copies the files of this node: call it there, as root"));
+                return Err(trouble
+                    .help("--ssh copies the files of the local node, so run the command as root on a cluster node"));
             }
         }
     }

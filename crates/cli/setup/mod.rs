@@ -18,19 +18,19 @@ use survey::{Machine, survey};
 
 #[derive(Debug, Args)]
 pub(crate) struct SetupOptions {
-    /// The machines, as ssh knows them; the first one is preferred
+    /// The ssh host names of the nodes; the first one is the preferred node
     #[arg(required = true, num_args = 2..=32, value_name = "HOST")]
     pub(crate) hosts: Vec<String>,
-    /// Virtual IP: a free address of a network that all of them are in
+    /// Virtual IP: a free address in a network that all nodes share
     #[arg(long, value_name = "ADDRESS[/PREFIX]")]
     pub(crate) address: String,
-    /// A service that runs where the address is: a unit, or a script of resource.d; repeat it for more
+    /// Service to run with the virtual IP: a systemd unit or a resource.d script; can be repeated
     #[arg(long, value_name = "NAME")]
     pub(crate) service: Vec<String>,
-    /// Replace a configuration that is there; its files are kept in /etc/ha.d/old-TIME
+    /// Replace an existing configuration; the old files are kept in /etc/ha.d/old-TIME
     #[arg(long)]
     pub(crate) replace: bool,
-    /// Do not ask before anything is written
+    /// Do not ask for confirmation
     #[arg(long)]
     pub(crate) yes: bool,
 }
@@ -40,8 +40,8 @@ pub(crate) fn run(options: &SetupOptions) -> Result<Exit, Trouble> {
     if let Some(wrong) =
         options.service.iter().find(|name| name.contains(|c: char| c == '\'' || c.is_whitespace() || c.is_control()))
     {
-        let text = format!("`{}` is no name of a service", clean(wrong));
-        return Err(Trouble::new(Exit::Usage, text).help("one word, as haresources has it: apache2, systemd:nginx"));
+        let text = format!("`{}` is not a valid service name", clean(wrong));
+        return Err(Trouble::new(Exit::Usage, text).help("use one word, as in haresources: apache2, systemd:nginx"));
     }
     let hosts = options.hosts.iter().map(|name| Host::new(name)).collect::<Result<Vec<_>, _>>()?;
     let look = |host: &Host| survey(host, &options.hosts, options.replace);
@@ -49,7 +49,7 @@ pub(crate) fn run(options: &SetupOptions) -> Result<Exit, Trouble> {
     for (at, machine) in machines.iter().enumerate() {
         if let Some(other) = machines[..at].iter().find(|other| other.name == machine.name) {
             let text =
-                format!("{} and {} both call themselves {}", other.host.name(), machine.host.name(), machine.name);
+                format!("{} and {} have the same host name, {}", other.host.name(), machine.host.name(), machine.name);
             return Err(
                 Trouble::new(Exit::Error, text).help("give one of them another name: hostnamectl set-hostname NAME")
             );
@@ -64,7 +64,7 @@ pub(crate) fn run(options: &SetupOptions) -> Result<Exit, Trouble> {
     write_out(&format!("files written and checked on {}\n", names(&machines)))?;
     start(&machines, &options.service)?;
     write_out(&format!("hearthd started on {}\n", names(&machines)))?;
-    write_out("Waiting until everything runs, for a minute at most ...\n")?;
+    write_out("Waiting up to a minute for all resources to start ...\n")?;
     let status = machines[0].host.run(&settled())?;
     write_out(&format!("\n{}", crate::page::clean_lines(&status)))?;
     write_out("\n")?;
@@ -72,7 +72,7 @@ pub(crate) fn run(options: &SetupOptions) -> Result<Exit, Trouble> {
 }
 
 /// What the machine adds to its status if time has run out.
-const UNSETTLED: &str = "Not all is well after a minute: the first line says why.";
+const UNSETTLED: &str = "The cluster is not healthy after a minute. The first line of the status shows why.";
 
 /// Until all nodes are online and everything runs, for at most a minute; then the status as it is.
 fn settled() -> String {
@@ -91,7 +91,7 @@ fn start(machines: &[Machine], services: &[String]) -> Result<(), Trouble> {
     });
     let mut failed = started.flatten().collect::<Vec<_>>().into_iter();
     let Some((machine, mut trouble)) = failed.next() else { return Ok(()) };
-    trouble.text = format!("hearthd does not run on {}: {}", machine.name, trouble.text);
+    trouble.text = format!("hearthd is not running on {}: {}", machine.name, trouble.text);
     for machine in std::iter::once(machine).chain(failed.map(|(machine, _)| machine)) {
         let command = if machine.has_systemd { "systemctl enable --now hearthd" } else { "hearthd --supervise" };
         let host = quoted(machine.host.name().as_ref());
@@ -118,19 +118,19 @@ fn confirm(machines: &[Machine], files: &Files, options: &SetupOptions) -> Resul
     }
     for service in &options.service {
         text.push_str(&format!(
-            "Hearth starts {service}, on one node; its own start at boot, if there is one, ends.\n"
+            "Hearth will start {service} on one node. If it is enabled at boot, it will be disabled.\n"
         ));
     }
-    text.push_str("Then hearthd is started on all of them, now and at boot.\n");
+    text.push_str("Then hearthd will be started on all nodes, and enabled at boot.\n");
     write_out(&text)?;
     if options.yes {
         return Ok(());
     }
-    write_out("Type yes to go on: ")?;
+    write_out("Type yes to continue: ")?;
     let mut answer = String::new();
     if std::io::stdin().lock().read_line(&mut answer).is_err() || answer.trim() != "yes" {
         let trouble = Trouble::new(Exit::False, "not confirmed: nothing was changed");
-        return Err(trouble.help("in a script: --yes"));
+        return Err(trouble.help("in a script, add --yes"));
     }
     Ok(())
 }
@@ -139,7 +139,7 @@ fn confirm(machines: &[Machine], files: &Files, options: &SetupOptions) -> Resul
 fn key() -> Result<String, Trouble> {
     let mut bytes = [0; 32];
     let read = std::fs::File::open(Path::new("/dev/urandom")).and_then(|mut file| file.read_exact(&mut bytes));
-    read.map_err(|error| Trouble::new(Exit::Error, format!("no random key: /dev/urandom: {error}")))?;
+    read.map_err(|error| Trouble::new(Exit::Error, format!("cannot generate a key: /dev/urandom: {error}")))?;
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 

@@ -42,12 +42,12 @@ fn undone(machines: &[Machine], old: &str, run: Run, trouble: Trouble) -> Troubl
     let left = machines.iter().filter(|machine| run(machine, &script).is_err());
     let left: Vec<&str> = left.map(|machine| machine.name.as_str()).collect();
     if left.is_empty() {
-        return trouble.help(format!("{FOLDER} is as it was there: repeat this command once that is mended"));
+        return trouble.help(format!("{FOLDER} is unchanged on all nodes; fix the error, then repeat this command"));
     }
     let left = left.join(" and ");
     trouble
         .help(format!("{left} may have the new files already, and the old ones in {FOLDER}/{old}"))
-        .help("repeat this command with --replace once that is mended")
+        .help("fix the error, then repeat this command with --replace")
 }
 
 /// Begins to start hearthd, now and at each boot. What it remembers is of a cluster that is no more, or that it left.
@@ -134,7 +134,7 @@ mod tests {
                 );
                 assert_eq!(files(&had.join(&now[2])), before);
             } else {
-                assert!(written.expect_err("it broke").help[0].contains("is as it was"));
+                assert!(written.expect_err("it broke").help[0].contains("is unchanged"));
                 assert_eq!(files(&had), before, "{breaks}");
                 assert_eq!(files(&folder.path().join("web2")), []);
             }

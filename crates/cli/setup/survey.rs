@@ -65,15 +65,17 @@ pub(super) fn survey(host: &Host, names: &[String], replace: bool) -> Result<Mac
     let has = |fact: &str| said.lines().any(|line| line == fact);
     let host = host.name();
     if machine.name.is_empty() {
-        return Err(Trouble::new(Exit::Error, format!("{host} does not say its name")));
+        return Err(Trouble::new(Exit::Error, format!("{host} did not report its host name")));
     }
     if !has("installed yes") {
         let trouble = Trouble::new(Exit::Error, format!("Hearth is not installed on {host}"));
         return Err(trouble.help("install the package there first, then repeat this command"));
     }
     if has("running yes") {
-        let trouble = Trouble::new(Exit::Error, format!("hearthd runs on {host} already"));
-        return Err(trouble.help(format!("what it does: hearth --node {} status", quoted(host.as_ref()).display())));
+        let trouble = Trouble::new(Exit::Error, format!("hearthd is already running on {host}"));
+        return Err(
+            trouble.help(format!("to see its status: hearth --node {} status", quoted(host.as_ref()).display()))
+        );
     }
     if has("configured yes") && !replace {
         let trouble = Trouble::new(Exit::Error, format!("{host} has a configuration in /etc/ha.d already"));

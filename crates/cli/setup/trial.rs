@@ -31,8 +31,8 @@ pub(super) fn try_out(machines: &[Machine], files: &mut Files, address: &str) ->
 /// Notes on what each machine, by its name, has said.
 fn judge(answers: &[(&str, String)], address: &str) -> Result<Vec<String>, Trouble> {
     if answers.iter().any(|(_, said)| said.lines().any(|line| line == TAKEN)) {
-        let trouble = Trouble::new(Exit::Error, format!("somebody answers at {address} already"));
-        return Err(trouble.help("choose a free address, or take this one away from the machine that has it"));
+        let trouble = Trouble::new(Exit::Error, format!("{address} is already in use on the network"));
+        return Err(trouble.help("choose a free address, or remove this one from the machine that has it"));
     }
     let mut lacking: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (name, said) in answers {
@@ -48,10 +48,10 @@ fn judge(answers: &[(&str, String)], address: &str) -> Result<Vec<String>, Troub
     }
     if let Some((text, names)) = lacking.iter().find(|(_, names)| names.len() == answers.len()) {
         let trouble = Trouble::new(Exit::Error, format!("{text} on {}", names.join(" and ")));
-        return Err(trouble.help("install the service on all of them, then repeat this command"));
+        return Err(trouble.help("install the service on all nodes, then repeat this command"));
     }
     let note = |(text, names): (&String, &Vec<&str>)| {
-        format!("{text} on {}; the service runs there only once it is installed", names.join(" and "))
+        format!("{text} on {}; the service cannot run there until it is installed", names.join(" and "))
     };
     Ok(lacking.iter().map(note).collect())
 }
@@ -89,10 +89,13 @@ mod tests {
         };
         assert_eq!(judged(has(), has()), Ok(Vec::new()));
         assert_eq!(judged(lacks("warning"), lacks("warning")), Err("there is no apach on web1 and web2".into()));
-        let note = "there is no apach on web2; the service runs there only once it is installed";
+        let note = "there is no apach on web2; the service cannot run there until it is installed";
         assert_eq!(judged(has(), lacks("warning")), Ok(vec![note.into()]));
         assert_eq!(judged(lacks("error"), has()), Err("web1 would refuse the files: there is no apach".into()));
-        assert_eq!(judged(format!("{TAKEN}\n{}", has()), has()), Err("somebody answers at 10.0.0.50 already".into()));
+        assert_eq!(
+            judged(format!("{TAKEN}\n{}", has()), has()),
+            Err("10.0.0.50 is already in use on the network".into())
+        );
         assert_eq!(judged("usage: hearth check".into(), has()), Ok(Vec::new()), "an older hearth says nothing");
     }
 }

@@ -19,13 +19,13 @@ pub(crate) struct SimulateOptions {
     /// File in crm syntax, or the XML that `cibadmin -Q` prints; `-` is stdin
     #[arg(long, short, value_name = "FILE")]
     config: PathBuf,
-    /// Show what happens when that node is lost
+    /// Show what happens when this node is lost
     #[arg(long, value_name = "NODE")]
     lost: Option<String>,
-    /// Show what happens when the monitor of that resource fails twice, each time where it runs then
+    /// Show what happens when the monitor of this resource fails twice, each time on its current node
     #[arg(long, value_name = "RESOURCE")]
     failed: Option<String>,
-    /// Print it as JSON
+    /// Print the result as JSON
     #[arg(long, short)]
     json: bool,
 }
@@ -34,9 +34,9 @@ pub(crate) struct SimulateOptions {
 pub(crate) struct WhyNotOptions {
     /// A resource, group or clone of resources.crm
     resource: String,
-    /// The node on which it does not run
+    /// The node on which the resource is not running
     node: String,
-    /// Ask no daemon: start what that file describes, in crm syntax or as XML; `-` is stdin
+    /// Simulate this file, in crm syntax or XML, instead of querying hearthd; `-` is stdin
     #[arg(long, short, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Directory of ha.cf
@@ -66,14 +66,15 @@ fn refused(unknown: Unknown, file: &File) -> Trouble {
         Unknown::Resource(name) => {
             let names: Vec<&str> = file.model.primitives().take(20).map(|(_, member)| &*member.id.text).collect();
             Trouble::new(Exit::Usage, format!("there is no primitive `{name}` in {}", file.name))
-                .help(format!("the first are: {}", names.join(" ")))
+                .help(format!("the first primitives are: {}", names.join(" ")))
         }
     }
 }
 
 /// Returns what the answer assumes.
 fn assumptions(file: &File, simulation: &Simulation) -> Vec<String> {
-    let too_large = "one placement without actions, because the configuration is too large to run";
+    let too_large =
+        "only the placement is computed, without actions, because the configuration is too large to simulate";
     file.assumed.said.iter().cloned().chain((!simulation.is_run()).then(|| too_large.to_owned())).collect()
 }
 

@@ -13,15 +13,15 @@ pub(super) fn source(reason: &Reason, file: &File) -> String {
     match reason {
         Reason::Location(name) => named("location", name),
         Reason::Follows(name) => named("colocation", name),
-        Reason::Followed(name) => named("who follows it: colocation", name),
-        Reason::Asked => "somebody asked for it (`hearth clear` ends that)".to_owned(),
-        Reason::Stickiness => "stickiness: it runs there".to_owned(),
+        Reason::Followed(name) => named("a dependent resource: colocation", name),
+        Reason::Asked => "moved by an operator (`hearth clear` undoes this)".to_owned(),
+        Reason::Stickiness => "stickiness (it is running there)".to_owned(),
         Reason::Failures => "it failed there too often (migration-threshold)".to_owned(),
         Reason::Away => "the node is lost or in standby".to_owned(),
-        Reason::NotNamed => "no location names the node (symmetric-cluster=false)".to_owned(),
+        Reason::NotNamed => "no location constraint names the node (symmetric-cluster=false)".to_owned(),
         Reason::Health => "node health (node-health-strategy)".to_owned(),
-        Reason::Room => "no room there (utilization)".to_owned(),
-        Reason::Beside(first) => format!("{first} does not run there, and has to start first"),
+        Reason::Room => "not enough capacity (utilization)".to_owned(),
+        Reason::Beside(first) => format!("{first} must start first, and is not running there"),
     }
 }
 
@@ -34,11 +34,11 @@ fn summed(score: Score, lines: &[Line], file: &File) -> String {
 /// Why a member does not run though it has a place.
 pub(super) fn held(held: &Held) -> String {
     match held {
-        Held::Off => "it is not to run (target-role, a ticket, or unmanaged)".to_owned(),
+        Held::Off => "it is disabled (target-role, a ticket, or unmanaged)".to_owned(),
         Held::Failed => "it has failed too often there".to_owned(),
-        Held::Apart => "it cannot run where its group does".to_owned(),
-        Held::Member => "the member before it in its group does not run".to_owned(),
-        Held::After(first) => format!("{first} must run first, and does not"),
+        Held::Apart => "it cannot run on the node of its group".to_owned(),
+        Held::Member => "the previous member of its group is not running".to_owned(),
+        Held::After(first) => format!("{first} must start first, and is not running"),
     }
 }
 
@@ -74,7 +74,7 @@ pub(super) fn text(
     let mut page = Page::new(look);
     let name = &options.resource;
     let is_there = runs_on.contains(wanted);
-    page.line(Tone::Head, &format!("{name} {} on {wanted}:", if is_there { "runs" } else { "is not" }));
+    page.line(Tone::Head, &format!("{name} {} on {wanted}:", if is_there { "is running" } else { "is not running" }));
     let width = why.nodes.iter().map(|(node, ..)| node.len()).max().unwrap_or(0);
     for (node, score, lines) in &why.nodes {
         let mark = if runs_on.contains(node) { "*" } else { " " };
@@ -82,24 +82,27 @@ pub(super) fn text(
     }
     let best = why.nodes.iter().map(|(_, score, _)| *score).max().unwrap_or_default();
     let advice = match (&why.held[member], is_there) {
-        (_, true) => format!("* runs there{}", if why.is_clone { ", as a copy" } else { "" }),
-        (Some(reason), _) => format!("{name} runs nowhere: {}", held(reason)),
+        (_, true) => format!("* running there{}", if why.is_clone { ", as a clone instance" } else { "" }),
+        (Some(reason), _) => format!("{name} is not running on any node: {}", held(reason)),
         (None, _) if *score == Score::NEVER => {
             let closes = |line: &&Line| line.score == Score::NEVER;
             match lines.iter().find(closes).map(|line| &line.reason) {
-                Some(Reason::Follows(id)) => format!("it goes where the other one of {} is: move that", id.text),
-                _ => format!("{wanted} is closed for it: remove what says -inf"),
+                Some(Reason::Follows(id)) => {
+                    format!("it follows the other resource of colocation {}; move that resource instead", id.text)
+                }
+                _ => format!("it is banned from {wanted}; remove the cause of the -inf score"),
             }
         }
-        (None, _) if options.config.is_none() => format!("to have it there: hearth move {name} {wanted}"),
+        (None, _) if options.config.is_none() => format!("to run it there: hearth move {name} {wanted}"),
         (None, _) if *score < best => {
             let more = i64::from(best.value()) - i64::from(score.value()) + 1;
-            format!("to have it there: location want-{name} {} {}: {wanted}", why.unit, Score::new(more))
+            format!("to run it there: location want-{name} {} {}: {wanted}", why.unit, Score::new(more))
         }
         (None, _) => {
             let unit = &why.unit;
             format!(
-                "the scores are equal: the node with fewer resources wins. To have it there: location want-{name} {unit} 1: {wanted}"
+                "the scores are equal, so the node with fewer resources wins. To run it there: location want-{name} \
+                 {unit} 1: {wanted}"
             )
         }
     };

@@ -31,11 +31,11 @@ fn reason(why: &Why, member: usize, placement: &Placement, name: &str, file: &Fi
         let closing = why.nodes.iter().flat_map(|(.., lines)| lines).find(|line| line.score == Score::NEVER);
         return closing.map_or_else(
             || "no node may run it".to_owned(),
-            |line| format!("every node is closed: {}", source(&line.reason, file)),
+            |line| format!("banned from every node: {}", source(&line.reason, file)),
         );
     };
     if why.is_clone {
-        return "a copy on each node that may run it".to_owned();
+        return "one instance on each node that may run it".to_owned();
     }
     let here = why.nodes.iter().find(|(node, ..)| node == runs_on);
     let lines = here.map(|(.., lines)| &lines[..]).unwrap_or_default();
@@ -44,8 +44,8 @@ fn reason(why: &Why, member: usize, placement: &Placement, name: &str, file: &Fi
     }
     let closing = why.nodes.iter().filter(|(node, ..)| node != runs_on).flat_map(|(.., lines)| lines);
     match closing.filter(|line| line.score < Score::default()).min_by_key(|line| line.score) {
-        Some(line) => format!("not elsewhere: {}", source(&line.reason, file)),
-        None => "all nodes are alike: the one with the fewest resources".to_owned(),
+        Some(line) => format!("other nodes are ruled out or score lower: {}", source(&line.reason, file)),
+        None => "equal scores, so the node with the fewest resources wins".to_owned(),
     }
 }
 
@@ -83,7 +83,7 @@ pub(super) fn text(
         steps(&mut page, &failure.steps);
     }
     if options.lost.is_some() && outcome.failures.is_empty() {
-        page.heading("What is done:");
+        page.heading("Actions:");
         steps(&mut page, &outcome.steps);
     }
     if !simulation.is_settled() {
@@ -99,7 +99,7 @@ fn steps(page: &mut Page, steps: &[Step]) {
     }
     steps.iter().take(STEPS).for_each(|step| page.put(&format!("  {step}")).end());
     if steps.len() > STEPS {
-        page.put(&format!("  and {} more: --json has all", steps.len() - STEPS)).end();
+        page.put(&format!("  and {} more; --json lists all", steps.len() - STEPS)).end();
     }
 }
 
@@ -107,14 +107,14 @@ fn steps(page: &mut Page, steps: &[Step]) {
 fn rest(page: &mut Page, file: &File, assumed: &[String]) {
     let beyond = file.beyond_hearthd();
     if !beyond.is_empty() {
-        page.heading("hearthd does not run this file yet:");
+        page.heading("Not supported by hearthd yet:");
     }
     for (line, text) in beyond {
         page.line(Tone::Warn, &format!("  line {line}: {text}"));
     }
     let notes: Vec<_> = file.complaints.iter().filter(|(_, _, it)| it.level == Level::Note).collect();
     if !notes.is_empty() || !assumed.is_empty() {
-        page.heading("To know:");
+        page.heading("Notes:");
     }
     for text in assumed {
         page.put(&format!("  assumed: {text}")).end();

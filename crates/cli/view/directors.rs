@@ -39,9 +39,11 @@ fn fault(one: &VirtualView) -> Option<(bool, String)> {
     let is_lost = !one.real_servers.iter().any(serves);
     let text = match (is_lost, &one.fallback) {
         _ if out.is_empty() && !is_lost => return None,
-        (true, Some(last)) => format!("{} HAS NO REAL SERVER LEFT: {last} answers.", one.service),
-        (true, None) => format!("{} HAS NO REAL SERVER LEFT: nobody answers.", one.service),
-        (false, _) => format!("A real server of {} is out: {}.", one.service, out.join(", ")),
+        (true, Some(last)) => {
+            format!("{} HAS NO REAL SERVER LEFT: the fallback {last} is serving its clients.", one.service)
+        }
+        (true, None) => format!("{} HAS NO REAL SERVER LEFT: the service is down.", one.service),
+        (false, _) => format!("{} has real servers out of service: {}.", one.service, out.join(", ")),
     };
     Some((is_lost, text))
 }
@@ -115,8 +117,8 @@ mod tests {
         for (states, health, first) in [
             (&[Up, Up][..], "ok", "All is well."),
             (&[Up, Drained], "ok", "All is well."),
-            (&[Up, Down], "degraded", "All is well. A real server of 192.0.2.50:80 is out: 192.0.2.11:80."),
-            (&[Held, Down], "failed", "192.0.2.50:80 HAS NO REAL SERVER LEFT: nobody answers."),
+            (&[Up, Down], "degraded", "All is well. 192.0.2.50:80 has real servers out of service: 192.0.2.11:80."),
+            (&[Held, Down], "failed", "192.0.2.50:80 HAS NO REAL SERVER LEFT: the service is down."),
         ] {
             let mut status = Status { health: "ok".into(), summary: "All is well.".into(), ..Status::default() };
             join(&mut status, director(states));

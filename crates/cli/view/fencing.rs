@@ -41,7 +41,7 @@ pub(crate) fn list(page: &mut Page, status: &Status, part: Part) {
         let (tone, what) = match past.done {
             true if on => (Tone::Good, "switched on again"),
             // One of several, and not the last one: it may run on.
-            true if !past.fenced && past.level.len() > 1 => (Tone::Warn, "one of several supplies switched off"),
+            true if !past.fenced && past.level.len() > 1 => (Tone::Warn, "one of several power supplies switched off"),
             true => (Tone::Good, "fenced (switched off or rebooted)"),
             false if on => (Tone::Bad, "NOT SWITCHED ON AGAIN"),
             false => (Tone::Bad, "NOT FENCED"),

@@ -63,7 +63,7 @@ fn summary(page: &mut Page, status: &Status, look: &Look) {
     if let Some(epoch) = &status.epoch {
         page.put(&format!("  * Epoch: {}, voters [ {} ]", epoch.name, epoch.voters.join(" ")));
         if let Some(permit) = &epoch.permit {
-            page.tone(Tone::Warn, &format!(", without its peer (by {permit})"));
+            page.tone(Tone::Warn, &format!(", without its peer (permit: {permit})"));
         }
         page.end();
     }

@@ -53,7 +53,7 @@ fn details(node: &NodeView) -> Vec<String> {
         lines.push(format!("{name}: {reason}"));
     }
     if let (false, Some(heard)) = (node.online, node.heard_ms) {
-        lines.push(format!("{name}: last heard {} ago", clock::span_ms(heard)));
+        lines.push(format!("{name}: last heartbeat {} ago", clock::span_ms(heard)));
     }
     if !node.unservable.is_empty() {
         lines.push(format!(
@@ -85,7 +85,7 @@ fn link_trouble(link: &LinkView) -> Option<String> {
     match (&link.trouble, link.state.as_str(), link.loss_permille) {
         (Some(trouble), state, _) => Some(format!("{state}, {trouble}")),
         (None, "up", loss) if loss < NOTABLE_LOSS => None,
-        (None, "up", loss) => Some(format!("up, loses {}.{} %", loss / 10, loss % 10)),
+        (None, "up", loss) => Some(format!("up, {}.{} % packet loss", loss / 10, loss % 10)),
         (None, state, _) => Some(state.to_owned()),
     }
 }

@@ -19,11 +19,7 @@ pub(crate) fn list(page: &mut Page, status: &Status, part: Part) {
     if part == Part::Failed && shown.is_empty() && orphans.is_empty() {
         return;
     }
-    page.heading(if part == Part::All {
-        "Full List of Resources:"
-    } else {
-        "Resources that are not as they should be:"
-    });
+    page.heading(if part == Part::All { "Full List of Resources:" } else { "Resources with Problems:" });
     if shown.is_empty() && orphans.is_empty() {
         page.put("  * No resources").end();
     }

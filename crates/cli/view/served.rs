@@ -61,7 +61,7 @@ pub(super) fn list(page: &mut Page, status: &Status, look: &Look) {
     }
     let rest = status.served.len() - down.len().min(SHOWN);
     if let Some(least) = down.get(SHOWN) {
-        page.put(&format!("  * {rest} more: {} and better", percent(least.year))).end();
+        page.put(&format!("  * {rest} more: {} or better", percent(least.year))).end();
     } else if let Some(youngest) = well.iter().max_by_key(|served| served.since_ms) {
         let whose = if down.is_empty() && never.is_empty() { "all groups" } else { "all others" };
         page.put(&format!("  * {whose}: 100 %{}", since(Window::Year, youngest, status, look))).end();

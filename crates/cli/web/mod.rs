@@ -30,13 +30,13 @@ use std::path::Path;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct WebOptions {
-    /// Where to listen; repeat it for more. Whoever reaches it sees the cluster, and can change nothing
+    /// Address to listen on; can be repeated. Anyone who can connect has read-only access to the cluster's status
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:6694")]
     pub(crate) listen: Vec<SocketAddr>,
-    /// A name by which a proxy on this machine asks, besides localhost; repeat it for more
+    /// Host name to accept besides localhost, for a reverse proxy on this machine; can be repeated
     #[arg(long, value_name = "NAME")]
     pub(crate) name: Vec<String>,
-    /// Show another cluster too, by the address of its own `hearth web`; repeat it for more
+    /// Also show another cluster, given the URL of its `hearth web`; can be repeated
     #[arg(long, value_name = "NAME=http://HOST:PORT", value_parser = cluster)]
     pub(crate) cluster: Vec<(String, String)>,
 }

@@ -113,7 +113,7 @@ fn instance<'a>(node: &'a Node, item: &'a Item) -> Option<Group<'a>> {
     let mut tracks = scripts::tracks(node, item, &watched);
     match item.get("dont_track_primary") {
         Some(setting) if is_watched => {
-            setting.mark(Verdict::Warning, "is left out: the group moves if its interface loses its link")
+            setting.mark(Verdict::Warning, "ignored: the group moves if its interface loses its link")
         }
         None if !is_watched => tracks.push(scripts::carrier(device, &interface, 0)),
         _ => {}

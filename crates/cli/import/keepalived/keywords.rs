@@ -9,7 +9,7 @@ const UNUSED: &[(&str, Verdict, &str)] = &[
     ("garp_* vrrp_garp_* vrrp_gna_* gna_*", Dropped, "Hearth announces an address when it moves, and every minute"),
     ("vrrp_script vrrp_track_process", Warning, "nothing tracks it, so it has no effect and is left out"),
     ("vrrp_track_file track_file", Refused, "not supported; track a script that reads the file"),
-    ("track_bfd bfd_instance", Refused, "Hearth does not speak BFD"),
+    ("track_bfd bfd_instance", Refused, "Hearth does not support BFD"),
     ("notify_fifo* vrrp_notify_fifo* lvs_notify_fifo*", Refused, "not supported; use `notify` with a script"),
     ("static_ipaddress static_routes static_rules", Refused, "move them to the node's own network configuration"),
     ("net_namespace* use_ipvlan vrf use_vmac_addr", Refused, "not supported"),
@@ -17,19 +17,15 @@ const UNUSED: &[(&str, Verdict, &str)] = &[
     ("MISC_CHECK FILE_CHECK BFD_CHECK", Refused, "not translated; afterwards use `checktype=external` in its place"),
     ("connect_ip bindto bind_if bind_port fwmark", Refused, "a check always goes to the real server's own address"),
     ("digest", Warning, "the page is not compared with a digest; add `receive=\"TEXT\"` to the virtual server"),
-    ("quorum* hysteresis", Warning, "is left out: a virtual server works with any number of real servers"),
-    ("notify_up notify_down", Warning, "is left out; `alert` in ha.cf reports real servers"),
+    ("quorum* hysteresis", Warning, "ignored: a virtual server works with any number of real servers"),
+    ("notify_up notify_down", Warning, "ignored; `alert` in ha.cf reports changes of real servers"),
     (
         "notify_master_rx_lower_pri notify_deleted startup_script* shutdown_script*",
         Warning,
         "this script is not called",
     ),
-    (
-        "lvs_sync_daemon*",
-        Warning,
-        "is left out; add LVSSyncDaemonSwap to haresources to keep connections in a failover",
-    ),
-    ("sh-port sh-fallback mh-port mh-fallback flag-* uthreshold lthreshold lvs_timeouts", Warning, "is left out"),
+    ("lvs_sync_daemon*", Warning, "ignored; add LVSSyncDaemonSwap to haresources to keep connections in a failover"),
+    ("sh-port sh-fallback mh-port mh-fallback flag-* uthreshold lthreshold lvs_timeouts", Warning, "ignored"),
     (
         "smtp_server smtp_connect_timeout smtp_helo_name notification_email_from",
         Dropped,
@@ -41,7 +37,7 @@ const UNUSED: &[(&str, Verdict, &str)] = &[
     ("init_fail alpha omega warmup", Dropped, "a check counts only once it has a result"),
     ("delay_before_retry retry nb_get_retry", Dropped, "retries follow the check interval"),
     ("preempt accept", Dropped, "Hearth does that by default"),
-    ("no_accept", Warning, "is left out: the owner accepts packets for its virtual IPs"),
+    ("no_accept", Warning, "ignored: the owner accepts packets for its virtual IPs"),
     ("virtual_server_group", Dropped, "no virtual server uses it"),
     ("nat_mask", Dropped, "keepalived 2 does not know it either"),
     (
@@ -60,6 +56,6 @@ pub(super) fn explain(item: &Item) -> (Verdict, String) {
     let is_match =
         |pattern: &str| pattern.strip_suffix('*').map_or(pattern == keyword, |start| keyword.starts_with(start));
     let found = UNUSED.iter().find(|(patterns, ..)| patterns.split_whitespace().any(is_match));
-    let unknown = (Warning, "not known in this place, and left out".to_owned());
+    let unknown = (Warning, "unknown in this context, and ignored".to_owned());
     found.map_or(unknown, |(_, verdict, reason)| (*verdict, (*reason).to_owned()))
 }

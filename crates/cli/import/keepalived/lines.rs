@@ -104,7 +104,10 @@ fn ineffective(members: &[Member<'_>], tracks: &[&Track<'_>]) -> Vec<String> {
         track.name.clone()
     };
     if !second.group.preempts {
-        return weighted.iter().map(|track| leave_out(track, "it has a weight beside nopreempt")).collect();
+        return weighted
+            .iter()
+            .map(|track| leave_out(track, "it has a weight, and the instance has nopreempt"))
+            .collect();
     }
     if first.is_assumed || second.is_assumed {
         let text = "its weight is assumed to exceed the difference of the priorities";

@@ -231,7 +231,7 @@ fn paths(names: &[&str], clusters: &[Vec<Member<'_>>], translation: &mut Transla
     for (interface, (addresses, item)) in interfaces {
         if addresses.len() > names.len() {
             let reason = format!(
-                "{} machines speak VRRP on {interface}, and {} nodes are named; name all of them",
+                "{} machines use VRRP on {interface}, but {} nodes were given; list all of them",
                 addresses.len(),
                 names.len()
             );

@@ -130,7 +130,7 @@ fn process<'a>(entry: &'a Item, definition: &'a Item) -> Option<Track<'a>> {
             .mark(Verdict::Refused, "Hearth only checks that one such process is running; use a script with pgrep -c");
     }
     for delay in ["delay", "terminate_delay", "fork_delay"].into_iter().filter_map(|keyword| definition.get(keyword)) {
-        delay.mark(Verdict::Warning, "is left out: the exit of the last process counts at once");
+        delay.mark(Verdict::Warning, "ignored: the exit of the last process counts at once");
     }
     let (name, settings) = (name.word(1), vec!["fall 1".to_owned(), "rise 1".to_owned()]);
     let (native, shell) = (Some(format!("process:{name}")), format!("pgrep -x {} >/dev/null", quoted(name)));

@@ -71,7 +71,7 @@ impl Helper<'_> {
         match (self.pending.take(), &self.known) {
             (Some((_, Fallback::Continue(processes))), _) => {
                 old::signal(&processes, nix::sys::signal::SIGCONT);
-                ", so the old daemon continues here"
+                ", so the old daemon keeps running on this node"
             }
             (Some((_, Fallback::Release)), Some((config, from))) if *from != Manager::Pacemaker => {
                 old::release(*from, config);
