@@ -40,8 +40,8 @@ pub async fn call(
 ) -> Result<String, String> {
     let invocation = Invocation { program: program.to_owned(), args, env, stdin: None, timeout, grace: GRACE };
     let done = process::run(&invocation, Cancel::never()).await.map_err(|error| error.to_string())?;
-    match exit(&done, "it", timeout)? {
+    match exit(&done, "the program", timeout)? {
         0 => Ok(said(&done).trim_start_matches("; it said: ").to_owned()),
-        code => Err(format!("it exited with {code}{}", said(&done))),
+        code => Err(format!("the program exited with {code}{}", said(&done))),
     }
 }

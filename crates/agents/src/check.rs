@@ -82,7 +82,7 @@ async fn start(scripts: &Scripts, check: &Check<'_>, timeout: Duration, begun: &
         let left = deadline.saturating_duration_since(Instant::now());
         let Err(why) = ask(scripts, check, left.min(PATIENCE)).await else { break };
         if Instant::now() + pause >= deadline {
-            return failed(format!("no good answer within {}: {why}", span(timeout)));
+            return failed(format!("the check did not pass within {}: {why}", span(timeout)));
         }
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(LONGEST_PAUSE);
@@ -111,7 +111,7 @@ pub(crate) async fn ask(scripts: &Scripts, check: &Check<'_>, timeout: Duration)
     };
     // A program has its own end, with all that it has started.
     let patience = if matches!(check, Check::Command { .. }) { timeout * 2 + PATIENCE } else { timeout };
-    let late = |_| Err(format!("{} does not answer within {}", name(check), span(timeout)));
+    let late = |_| Err(format!("{} did not respond within {}", name(check), span(timeout)));
     tokio::time::timeout(patience, asked).await.unwrap_or_else(late)
 }
 
@@ -139,16 +139,16 @@ async fn fetch_page(
     let authority = server.to_string();
     let host = authority.strip_suffix(if tls { ":443" } else { ":80" }).unwrap_or(&authority);
     let request = Request { tls, is_head: false, host, target: path };
-    let response = http::send(stream, request).await.map_err(|error| format!("gives no answer: {error}"))?;
+    let response = http::send(stream, request).await.map_err(|error| format!("did not respond: {error}"))?;
     if !response.status.is_success() && !response.status.is_redirection() {
-        return Err(format!("answers with HTTP status {}", response.status.as_u16()));
+        return Err(format!("responded with HTTP status {}", response.status.as_u16()));
     }
     let Some(text) = text else { return Ok(()) };
     let expected = text.to_owned();
     let contains = move |excerpt: &Excerpt| String::from_utf8_lossy(&excerpt.bytes).contains(&expected);
     match response.search(SEARCH_WINDOW, contains).await {
         true => Ok(()),
-        false => Err(format!("answers without `{text}`")),
+        false => Err(format!("responded without the expected text `{text}`")),
     }
 }
 
@@ -174,7 +174,9 @@ async fn command(scripts: &Scripts, program: &str, args: &[String], timeout: Dur
     match finished.ending {
         Ending::Exited(0) => Ok(()),
         Ending::Exited(code) => Err(format!("{program} exited with {code}{}", said())),
-        Ending::Signalled(signal) => Err(format!("{program} was ended by signal {signal}{}", said())),
-        Ending::TimedOut { .. } | Ending::Cancelled => Err(format!("{program} did not end within {}", span(timeout))),
+        Ending::Signalled(signal) => Err(format!("{program} was killed by signal {signal}{}", said())),
+        Ending::TimedOut { .. } | Ending::Cancelled => {
+            Err(format!("{program} did not finish within {}", span(timeout)))
+        }
     }
 }

@@ -32,7 +32,7 @@ const SWITCHES_WITHIN: Duration = Duration::from_secs(20);
 const ON_WITHIN: Duration = Duration::from_secs(5);
 /// What a fence agent's `status` exits with when the machine is off.
 const IS_OFF: i32 = 2;
-const NO_POWER_STATUS: &str = "it cannot be asked whether a machine has power";
+const NO_POWER_STATUS: &str = "the device cannot report a node's power status";
 
 /// What stands in a program that can say what it knows.
 const KNOW_METADATA: [&str; 3] = ["metadata", "from fencing import", "import fencing"];
@@ -147,7 +147,7 @@ pub async fn let_in(device: &Device, node: &str, usable: bool, timeout: Duration
 /// Why nothing is known.
 pub async fn manual(program: &Path, timeout: Duration) -> Result<Manual, String> {
     if !may_be_asked(program) {
-        return Err("its program does not speak of metadata".to_owned());
+        return Err("the agent does not appear to support the metadata action".to_owned());
     }
     // Some agents know only one of the two ways. Never by arguments alone: one that reads none of them would do what it does
     // where nothing is said, and that is to reboot.
@@ -179,11 +179,11 @@ impl Order<'_> {
             FenceTask::Off => self.off().await,
             FenceTask::Reboot if self.registers() => {
                 let off = self.off().await?;
-                Ok(format!("{off}; {} is shut out of its disks until it joins again", self.node))
+                Ok(format!("{off}; {} has no access to the shared disks until it rejoins", self.node))
             }
             FenceTask::Reboot if !self.knows("reboot") => {
                 let off = self.off().await?;
-                Ok(format!("{off}; its agent knows no reboot, so {} stays off", self.node))
+                Ok(format!("{off}; the agent does not support reboot, so {} stays off", self.node))
             }
             FenceTask::Reboot if self.cycles() || self.may_do_nothing() || self.is_doubted() => {
                 let off = self.off().await?;
@@ -191,8 +191,8 @@ impl Order<'_> {
                 let within = if self.device.shown.unclear.load(Ordering::Relaxed) { ON_WITHIN } else { self.timeout };
                 let on = Order { timeout: within, until: self.until.min(Instant::now() + within), ..*self };
                 Ok(match on.tell("on").await {
-                    Ok(_) => format!("{off}, and it was switched on again"),
-                    Err(why) => format!("{off}, but it is not switched on again: {why}"),
+                    Ok(_) => format!("{off}, and the node was powered on again"),
+                    Err(why) => format!("{off}, but the node could not be powered on again: {why}"),
                 })
             }
             FenceTask::Reboot => self.reboot().await,
@@ -205,8 +205,8 @@ impl Order<'_> {
                 Err(NO_POWER_STATUS.to_owned())
             }
             FenceTask::Status => match self.status().await? {
-                Some(false) => Ok("its status says off".to_owned()),
-                _ => Err("its status says on".to_owned()),
+                Some(false) => Ok("the device reports that the node is off".to_owned()),
+                _ => Err("the device reports that the node is on".to_owned()),
             },
         }
     }
@@ -223,8 +223,8 @@ impl Order<'_> {
                 let wanted = self.device.port.as_deref().unwrap_or(self.node);
                 let knows = hosts.stdout.split([' ', ',', '\n', '\t']).any(|host| host.eq_ignore_ascii_case(wanted));
                 match exit(&hosts, "gethosts", self.timeout)? {
-                    0 if knows => Ok(format!("status is good, and it turns {wanted} off")),
-                    0 => Err(format!("status is good, but gethosts does not name {wanted}")),
+                    0 if knows => Ok(format!("the device is working and can fence {wanted}")),
+                    0 => Err(format!("the device is working, but gethosts does not list {wanted}")),
                     code => Err(format!("gethosts exited with {code}{}", said(&hosts))),
                 }
             }
@@ -235,17 +235,19 @@ impl Order<'_> {
     async fn off(&self) -> Result<String, String> {
         let node = self.node;
         if !self.knows("off") {
-            return Err(format!("its agent cannot switch {node} off and leave it so, and so proves nothing"));
+            return Err(format!(
+                "the agent does not support the action off, so it cannot confirm that {node} is fenced"
+            ));
         }
         if self.registers() && !self.is_registered().await? {
-            return Err(format!("{node} has no key on its disks, so that nothing can be taken away from {node}"));
+            return Err(format!("{node} has no key registered on the shared disks, so its access cannot be revoked"));
         }
         let shown = &self.device.shown;
         let is_misled = shown.misled.load(Ordering::Relaxed);
         let is_unclear = shown.unclear.load(Ordering::Relaxed) && self.may_look();
         // An agent that hangs when all is done would hang again.
         if is_unclear && !is_misled && self.status().await == Ok(Some(false)) {
-            return Ok("its status says off".to_owned());
+            return Ok("the device reports that the node is off".to_owned());
         }
         let done = self.insist("off").await?;
         if is_misled {
@@ -259,7 +261,8 @@ impl Order<'_> {
         if done.said.to_ascii_lowercase().contains("already off") {
             let node = self.node;
             return Err(format!(
-                "it says that {node} was off already, as it did while {node} was running: it controls another machine"
+                "the device reports that {node} was already off, as it did while {node} was running: it controls \
+                 another machine"
             ));
         }
         believed("off", done)
@@ -270,7 +273,7 @@ impl Order<'_> {
         let said = believed("reboot", &self.insist("reboot").await?);
         let Err(why) = said else { return said };
         if self.may_look() && self.status().await == Ok(Some(false)) {
-            return Ok(format!("its status says off; {why}"));
+            return Ok(format!("the device reports that the node is off; {why}"));
         }
         self.device.shown.unclear.store(true, Ordering::Relaxed);
         Err(why)
@@ -281,13 +284,13 @@ impl Order<'_> {
         let (until, mut is_on) = (self.until.min(Instant::now() + SWITCHES_WITHIN), false);
         loop {
             match self.call("status").await?.ending {
-                Ending::Exited(IS_OFF) => return Ok("its status says off".to_owned()),
+                Ending::Exited(IS_OFF) => return Ok("the device reports that the node is off".to_owned()),
                 Ending::Exited(0) => is_on = true,
                 _ if !is_on => return believed("off", done),
                 _ => {}
             }
             if Instant::now() + AGAIN >= until {
-                return Err(format!("off was confirmed, but its status says that {} is on", self.node));
+                return Err(format!("off was confirmed, but the device reports that {} is on", self.node));
             }
             tokio::time::sleep(AGAIN).await;
         }
@@ -298,21 +301,24 @@ impl Order<'_> {
         let Some(manual) = &self.device.manual else { return self.tell("monitor").await };
         let mut said = vec![match manual.knows("monitor") || self.device.words.contains_key("monitor") {
             true => self.tell("monitor").await?,
-            false => "its agent can be asked nothing beforehand".to_owned(),
+            false => "the agent offers no way to test the device".to_owned(),
         }];
         let foreseen = self.foresee(manual)?;
         let node = self.node;
         if self.registers() {
             if !self.is_registered().await? {
                 return Err(format!(
-                    "{node} has no key on its disks, so that nothing could be taken away from {node}: hearthd there \
-                     registers one when it joins"
+                    "{node} has no key registered on the shared disks, so its access could not be revoked; hearthd on \
+                     {node} registers a key when it joins"
                 ));
             }
         } else if !manual.knows("status") {
-            said.push("it cannot be asked whether a machine is off: its word alone counts".to_owned());
+            said.push("the agent has no status action, so Hearth cannot verify that a fenced node is off".to_owned());
         } else if self.look().await? == Some(false) {
-            said.push(format!("it calls {node} off at this moment: if it is on, that is another machine's port"));
+            said.push(format!(
+                "the device reports that {node} is off: if the node is running, the configured port \
+                belongs to another machine"
+            ));
         }
         said.extend(foreseen);
         Ok(said.join("; "))
@@ -321,12 +327,12 @@ impl Order<'_> {
     /// What its program says of an order at night, without being asked anything more.
     fn foresee(&self, manual: &Manual) -> Result<Vec<String>, String> {
         let mut notes = match (manual.knows("off"), manual.knows("reboot")) {
-            (false, false) => return Err("its agent knows neither off nor reboot".to_owned()),
+            (false, false) => return Err("the agent supports neither off nor reboot".to_owned()),
             (false, true) if self.cycles() => {
-                return Err("`method=cycle` proves nothing, and its agent knows no off".to_owned());
+                return Err("`method=cycle` cannot confirm fencing, and the agent has no off action".to_owned());
             }
             (true, false) if !self.registers() => {
-                vec![format!("it knows no reboot, so {} would stay off", self.node)]
+                vec![format!("the agent does not support reboot, so {} would stay off", self.node)]
             }
             _ => Vec::new(),
         };
@@ -465,7 +471,7 @@ impl Order<'_> {
 /// What a program says that exits with 0 counts, unless it names an error: scripts forget to hand on that they failed.
 fn believed(action: &str, done: &Finished) -> Result<String, String> {
     match complaint(&done.said) {
-        Some(why) => Err(format!("{action} exited with 0, but it said: {why}")),
+        Some(why) => Err(format!("{action} exited with 0, but reported: {why}")),
         None => Ok(format!("{action} is confirmed")),
     }
 }
@@ -484,8 +490,8 @@ async fn spawn(invocation: Invocation) -> Result<Finished, String> {
 pub(crate) fn exit(finished: &Finished, action: &str, timeout: Duration) -> Result<i32, String> {
     match finished.ending {
         Ending::Exited(code) => Ok(code),
-        Ending::TimedOut { .. } => Err(format!("{action} did not end within {}{}", span(timeout), said(finished))),
-        Ending::Signalled(signal) => Err(format!("{action} was ended by signal {signal}{}", said(finished))),
+        Ending::TimedOut { .. } => Err(format!("{action} did not finish within {}{}", span(timeout), said(finished))),
+        Ending::Signalled(signal) => Err(format!("{action} was killed by signal {signal}{}", said(finished))),
         Ending::Cancelled => Err(format!("{action} was cancelled")),
     }
 }

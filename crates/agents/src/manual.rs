@@ -53,16 +53,17 @@ impl Manual {
     pub fn read(text: &str) -> Result<Manual, String> {
         // Letters of two bytes each are read as if they had one.
         let text = text.replace('\0', "");
-        let begin = text.find(&format!("<{ROOT}")).ok_or("it writes no metadata")?;
+        let begin = text.find(&format!("<{ROOT}")).ok_or("the agent printed no metadata")?;
         let end = format!("</{ROOT}>");
-        let after = text.rfind(&end).ok_or("its metadata have no end")? + end.len();
-        let whole = text.get(begin..after).ok_or("its metadata have no begin")?;
+        let after = text.rfind(&end).ok_or("the agent's metadata have no closing tag")? + end.len();
+        let whole = text.get(begin..after).ok_or("the agent's metadata have no opening tag")?;
         let without_words;
         let document = match Document::parse(whole) {
             Ok(document) => document,
             Err(error) => {
                 without_words = without_words_for_people(whole);
-                Document::parse(&without_words).map_err(|_| format!("its metadata are no XML: {error}"))?
+                Document::parse(&without_words)
+                    .map_err(|_| format!("the agent's metadata are not valid XML: {error}"))?
             }
         };
         let named = |tag: &'static str| document.descendants().filter(move |node| node.has_tag_name(tag));
@@ -190,7 +191,8 @@ impl Manual {
             return Vec::new();
         }
         let told: Vec<&str> = told.iter().map(|name| self.called(name)).collect();
-        let strange = told.iter().filter(|name| !self.has(name)).map(|name| format!("it knows no parameter `{name}`"));
+        let strange =
+            told.iter().filter(|name| !self.has(name)).map(|name| format!("the agent has no parameter `{name}`"));
         let given = |parameter: &Parameter| {
             told.iter().any(|name| *name == parameter.name || parameter.obsoletes.as_deref() == Some(name))
         };
@@ -198,7 +200,9 @@ impl Manual {
             parameter.required && !parameter.deprecated && parameter.default.is_none() && !given(parameter)
         };
         let missing = self.parameters.iter().filter(missing);
-        strange.chain(missing.map(|parameter| format!("it demands `{}`", parameter.name))).collect()
+        strange
+            .chain(missing.map(|parameter| format!("the agent requires the parameter `{}`", parameter.name)))
+            .collect()
     }
 }
 
@@ -295,7 +299,7 @@ mod tests {
         assert!(known.knows("off") && !known.knows("reboot") && known.registers());
         assert_eq!((known.machine(), known.time_for("off")), (Some("Plug"), Some(Duration::from_secs(20))));
         assert_eq!((known.spelled("power-timeout"), known.spelled("ip")), ("power_timeout", "ip"));
-        assert_eq!(known.complaints(&[]), ["it demands `Plug`"]);
+        assert_eq!(known.complaints(&[]), ["the agent requires the parameter `Plug`"]);
         assert!(Manual::read("<resource-agent><actions><action></actions></resource-agent>").is_err());
     }
 

@@ -115,11 +115,13 @@ impl Agents {
             return match request.action {
                 OpAction::Probe | OpAction::Monitor => OpOutcome::NotRunning,
                 OpAction::Stop | OpAction::Notify => OpOutcome::Ok,
-                _ => OpOutcome::Failed { code: None, message: "it is the copy of another node".to_owned() },
+                _ => {
+                    OpOutcome::Failed { code: None, message: "this clone instance belongs to another node".to_owned() }
+                }
             };
         }
         if matches!(request.action, OpAction::MigrateTo | OpAction::MigrateFrom) && !is_agent() {
-            let message = format!("{} cannot move while it runs", request.resource.agent_of_class());
+            let message = format!("{} does not support live migration", request.resource.agent_of_class());
             return OpOutcome::Failed { code: None, message };
         }
         if request.action == OpAction::Reload && !script::is_run_by_ocf_agent(&request.resource) {
@@ -179,6 +181,6 @@ fn late(request: &OpRequest) -> Option<OpOutcome> {
     let now = Timestamp(Duration::from(now).as_nanos() as u64);
     (now > until).then(|| OpOutcome::Failed {
         code: None,
-        message: format!("not started: the right to start it ended {} ago", span(now.since(until))),
+        message: format!("not started: this node's lease expired {} ago", span(now.since(until))),
     })
 }

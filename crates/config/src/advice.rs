@@ -14,8 +14,8 @@ use hearth_types::{ResourceKind, ResourceSpec, plain_name};
 pub fn advice(sources: &Sources, config: &Config) -> Vec<Complaint> {
     let mut report = Report::new(FileKind::HaCf);
     if config.resources.groups.is_empty() {
-        let told = warning("no-groups", None, "haresources names no group: nothing is started on any machine");
-        report.push_of(FileKind::Haresources, told.help("write a line for each: NODE ADDRESS SCRIPT..."));
+        let told = warning("no-groups", None, "haresources defines no group, so no resources will be started");
+        report.push_of(FileKind::Haresources, told.help("write one line per group: NODE ADDRESS SCRIPT..."));
     } else if config.cluster.nodes.len() > 1 {
         unfenced(sources, config, &mut report);
         // `auto_failback` does not apply to resources.crm.
@@ -59,16 +59,19 @@ fn unfenced(sources: &Sources, config: &Config, report: &mut Report) {
             continue;
         }
         let title =
-            format!("NOTHING KEEPS BOTH MACHINES FROM MOUNTING {device} AT ONCE, which destroys its file system");
+            format!("NOTHING PREVENTS BOTH NODES FROM MOUNTING {device} AT ONCE, which would destroy its file system");
         let when = match permits.tiebreaker_ping {
-            true => "if they lose each other while both reach the ping nodes",
-            false => "if every link between them fails while both live",
+            true => "if they lose contact while both can reach the ping nodes",
+            false => "if all heartbeat paths fail while both nodes are running",
         };
         let (file, span) = place_of(sources, resource);
         let told = warning("unfenced-disk", span, title).label(when);
         report.push_of(
             file,
-            told.help("write fence devices (`stonith_host`, `stonith disk`), or `tiebreaker disk` with a watchdog in both machines"),
+            told.help(
+                "configure fence devices (`stonith_host`, `stonith disk`), or `tiebreaker disk` with a watchdog \
+                on both nodes",
+            ),
         );
     }
 }
@@ -81,8 +84,10 @@ fn failback(sources: &Sources, report: &mut Report) {
     if lines(text).any(|(_, line)| says(line, "auto_failback")) {
         return;
     }
-    let title = "`auto_failback` is not written: a group stays where it is when its own machine is back; Heartbeat took it home";
+    let title =
+        "`auto_failback` is not set: unlike in Heartbeat, a group does not fail back when its preferred node returns";
     report.push(
-        warning("default-failback", None, title).help("write `auto_failback off` to keep it so, or `auto_failback on`"),
+        warning("default-failback", None, title)
+            .help("write `auto_failback off` to keep this behaviour, or `auto_failback on`"),
     );
 }

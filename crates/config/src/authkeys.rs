@@ -23,7 +23,8 @@ pub(crate) fn parse(sources: &Sources, report: &mut Report) -> Keys {
     let path = sources.path("authkeys");
     let Some(text) = &sources.authkeys else {
         report.push(error("missing-file", None, format!("{path} does not exist")).help(format!(
-            "make one: (umask 077; printf 'auth 1\\n1 sha256 %s\\n' \"$(head -c 32 /dev/urandom | sha256sum | cut -c1-64)\" > {path}), and copy it to the other node"
+            "create it: (umask 077; printf 'auth 1\\n1 sha256 %s\\n' \"$(head -c 32 /dev/urandom | sha256sum | cut \
+             -c1-64)\" > {path}), and copy it to the other node"
         )));
         return keys;
     };
@@ -31,7 +32,7 @@ pub(crate) fn parse(sources: &Sources, report: &mut Report) -> Keys {
         && mode & 0o077 != 0
     {
         report.push(
-            error("keys-readable", None, format!("{path} is open to others (mode {:04o})", mode & 0o7777))
+            error("keys-readable", None, format!("{path} is accessible to other users (mode {:04o})", mode & 0o7777))
                 .help(format!("run: chmod 600 {path}")),
         );
     }
@@ -46,10 +47,11 @@ pub(crate) fn parse(sources: &Sources, report: &mut Report) -> Keys {
             match words.get(1).map(|word| (word, word.text.parse::<u8>())) {
                 Some((word, Ok(number))) if number <= 15 => signing = Some((number, word.span.clone())),
                 Some((word, _)) => report.push(
-                    error("bad-key-number", word.span.clone(), "the number of a key is 0 to 15").help("write: auth 1"),
+                    error("bad-key-number", word.span.clone(), "a key number must be between 0 and 15")
+                        .help("write: auth 1"),
                 ),
                 None => report.push(
-                    error("no-key-number", first.span.clone(), "`auth` names no key")
+                    error("no-key-number", first.span.clone(), "`auth` needs a key number")
                         .help("write the number of a key: auth 1"),
                 ),
             }
@@ -104,7 +106,7 @@ fn sign(signing: Option<(u8, Range<usize>)>, path: &str, keys: &mut Keys, report
     ];
     if !keys.keys.contains_key(&number) && report.complaints.iter().all(|one| !refused.contains(&one.code)) {
         let wrong = error("key-missing", span, format!("there is no key {number}"));
-        report.push(wrong.label("signs with it").help(format!("add a line: {number} sha256 KEY")));
+        report.push(wrong.label("selects the signing key").help(format!("add a line: {number} sha256 KEY")));
     }
     keys.signing = number;
 }
@@ -117,7 +119,7 @@ fn entry(text: &str, words: &[Word<'_>], seen: &mut BTreeMap<u8, usize>, keys: &
             return;
         }
         let wrong =
-            error("bad-key-number", first.span.clone(), "a line begins with `auth` or with a number from 0 to 15");
+            error("bad-key-number", first.span.clone(), "a line must begin with `auth` or with a number from 0 to 15");
         // `auth: 1`, `auth=1`.
         let is_auth = first.text.get(..4).is_some_and(|begin| begin.eq_ignore_ascii_case("auth"));
         report.push(wrong.help(if is_auth { "write: auth 1" } else { "write: 1 sha256 KEY" }));
@@ -143,29 +145,29 @@ fn entry(text: &str, words: &[Word<'_>], seen: &mut BTreeMap<u8, usize>, keys: &
             warning(
                 "crc",
                 method.span.clone(),
-                "crc AUTHENTICATES NOTHING: whoever reaches the port can command this cluster",
+                "crc AUTHENTICATES NOTHING: anyone who can reach the heartbeat port can control this cluster",
             )
             .help("use sha256 with a secret key"),
         ),
         (_, true) => {
             report.push(
-                error("empty-value", method.span.clone(), format!("`{}` needs a key behind it", method.text))
+                error("empty-value", method.span.clone(), format!("`{}` must be followed by a key", method.text))
                     .help(format!("write: {number} {} KEY", method.text)),
             );
             return;
         }
         (KeyMethod::Sha1 | KeyMethod::Md5, false) => report.push(
-            warning("weak-method", method.span.clone(), format!("{} is old", method.text))
+            warning("weak-method", method.span.clone(), format!("{} is outdated", method.text))
                 .help("sha256 is better: add it as a new key on all nodes, then switch `auth`"),
         ),
         (KeyMethod::Sha256 | KeyMethod::AesSiv, false) => {}
     }
     if kind != KeyMethod::Crc && published::is_known(key) {
         let wrong = warning("published-key", words[2].span.clone(), "THIS KEY IS PUBLIC OR EASILY GUESSED")
-            .label("it stands in manuals, or says that it is to be replaced");
+            .label("it is a published example or a placeholder");
         report.push(wrong.help(
-            "whoever reaches the port can command this cluster: write one of your own on every node, such as the output of: \
-             head -c 32 /dev/urandom | sha256sum",
+            "anyone who can reach the heartbeat port can control this cluster: put the same random key on every node, \
+             such as the output of: head -c 32 /dev/urandom | sha256sum",
         ));
     }
     if let Some(word) = words.get(2).filter(|word| quotes::bare(word.text).is_some()) {
@@ -174,14 +176,14 @@ fn entry(text: &str, words: &[Word<'_>], seen: &mut BTreeMap<u8, usize>, keys: &
     }
     if let Some(extra) = words.get(3) {
         report.push(
-            warning("extra-word", extra.span.clone(), "only the first word behind the method is the key")
+            warning("extra-word", extra.span.clone(), "only the first word after the method is the key")
                 .label("ignored, as Heartbeat did"),
         );
     }
     if let Some(first) = seen.insert(number, span.start) {
-        let title = format!("key {number} stands twice");
+        let title = format!("key {number} is defined twice");
         let wrong =
-            error("duplicate-key", span.clone(), title).label(format!("the first is in line {}", place(text, first).0));
+            error("duplicate-key", span.clone(), title).label(format!("the first is on line {}", place(text, first).0));
         report.push(wrong.help("give the new key another number"));
     }
     keys.keys.insert(number, Key { method: kind, text: key.into() });
@@ -201,22 +203,22 @@ fn not_a_method(method: &Word<'_>, other: &str, words: usize) -> Complaint {
     match glued {
         Some(name) if words == 2 => {
             let begin = method.span.start + name.len();
-            error("glued-key", begin..method.span.end, "method and key are one word")
-                .label("the key begins here: a blank is missing before it")
-                .help(format!("write a blank behind `{name}`"))
+            error("glued-key", begin..method.span.end, "a space is missing between the method and the key")
+                .label("the key begins here")
+                .help(format!("add a space after `{name}`"))
         }
         // The nearest name is that of a weaker method.
         _ if words > 2 && is_sha2(&low) => {
-            let wrong = error("unknown-method", method.span.clone(), format!("there is no method `{other}`"));
+            let wrong = error("unknown-method", method.span.clone(), format!("unknown method `{other}`"));
             wrong.help("write: sha256").fix("sha256")
         }
         _ if words > 2 && nearest(other, names()).is_some() => {
-            error("unknown-method", method.span.clone(), format!("there is no method `{other}`"))
+            error("unknown-method", method.span.clone(), format!("unknown method `{other}`"))
                 .help("methods are sha256, aes-siv, sha1, md5, crc")
                 .nearest(other, names())
         }
         _ => error("no-method", method.span.clone(), "this word is not a method")
-            .label("the method stands before the key")
+            .label("the method must come before the key")
             .help("write: 1 sha256 KEY; methods are sha256, aes-siv, sha1, md5, crc"),
     }
 }

@@ -56,17 +56,16 @@ fn nodes(file: &File, report: &mut Report) {
     };
     if !cluster.nodes.contains(&cluster.local) {
         let local = cluster.local.as_str();
-        let title = format!("this machine is `{local}`, and no `node` line names it");
-        let says = if file.from_nodeinfo { "nodeinfo says it" } else { "`uname -n` prints it" };
-        let help = format!("write `{local}` there ({says}), or the name that is meant into nodeinfo");
+        let title = format!("this host is `{local}`, but no `node` line lists that name");
+        let says = if file.from_nodeinfo { "the name in nodeinfo" } else { "the output of `uname -n`" };
+        let help = format!("add `{local}` ({says}) to a `node` line, or write the intended node name into nodeinfo");
         // `node beta`, `"beta"`, or another file, which may hold a password.
         if file.from_nodeinfo && !crate::name::is_name(local) {
             let words = local.split(|letter: char| letter == '=' || letter.is_whitespace());
             let meant = words.map(crate::name::core).rfind(|word| names.contains(word));
-            let wrong =
-                error("bad-nodeinfo", None, "nodeinfo holds more than the name of a machine, or something else");
+            let wrong = error("bad-nodeinfo", None, "nodeinfo must contain a node name and nothing else");
             return report.push(
-                wrong.help(format!("write the name alone into it: {}", meant.unwrap_or("as `uname -n` prints it"))),
+                wrong.help(format!("write only the name into it: {}", meant.unwrap_or("as `uname -n` prints it"))),
             );
         }
         let short =
@@ -75,7 +74,7 @@ fn nodes(file: &File, report: &mut Report) {
         let place = meant.and_then(|meant| names.iter().position(|name| *name == meant));
         report.push(match place.and_then(|index| file.nodes.get(index)) {
             Some(span) => error("local-node-missing", span.clone(), title).help(help).fix(local),
-            None => error("local-node-missing", last, title).label("the nodes end here").help(help),
+            None => error("local-node-missing", last, title).label("the list of nodes ends here").help(help),
         });
     }
     addresses(file, report);
@@ -85,14 +84,16 @@ fn nodes(file: &File, report: &mut Report) {
             break;
         }
         if different.contains(name) {
-            let wrong = error("duplicate-node", span.clone(), format!("the node `{name}` stands twice"));
+            let wrong = error("duplicate-node", span.clone(), format!("the node `{name}` is listed twice"));
             report.push(wrong.label("again").help("remove one of the two"));
             continue;
         }
         different.push(name);
         if different.len() == MOST_NODES + 1 {
             let wrong = error("too-many-nodes", span.clone(), format!("more than {MOST_NODES} nodes"));
-            report.push(wrong.label(format!("one more than {MOST_NODES}")).help("remove it and those behind it"));
+            report.push(
+                wrong.label(format!("exceeds the limit of {MOST_NODES}")).help("remove this node and those after it"),
+            );
         }
     }
 }
@@ -107,10 +108,12 @@ fn addresses(file: &File, report: &mut Report) {
     for (name, span) in file.cluster.nodes.iter().zip(&file.nodes) {
         let Some(address) = address(name.as_str()) else { continue };
         let medium = if address.is_ipv6() { "ucast6" } else { "ucast" };
-        let title = format!("`{name}` is an address: a machine is named as `uname -n` prints it there");
+        let title =
+            format!("`{name}` is an address, but a node must be listed by the name that `uname -n` prints on it");
         let wrong = error("address-as-name", span.clone(), title);
-        report
-            .push(wrong.help(format!("write its name here; its address belongs in a line: {medium} INTERFACE {name}")));
+        report.push(wrong.help(format!(
+            "write the node's name here, and its address in a separate line: {medium} INTERFACE {name}"
+        )));
     }
 }
 
@@ -123,18 +126,21 @@ fn witnesses(file: &File, report: &mut Report) {
     // One that stands twice is said to stand twice.
     if let Some((second, span)) = file.witnesses.iter().find(|(second, _)| second != name) {
         let wrong = error("second-witness", span.clone(), format!("`{second}` would be a second witness"));
-        report.push(wrong.label("one too many").help(format!("keep one, `{name}`")));
+        report.push(wrong.label("one too many").help(format!("keep only `{name}`")));
     } else if able < 2 {
-        let wrong = error("witness-alone", span.clone(), format!("the witness `{name}` needs two nodes besides"));
-        report.push(wrong.help("write them into a line of their own: node NAME NAME"));
+        let wrong = error("witness-alone", span.clone(), format!("the witness `{name}` needs two other nodes"));
+        report.push(wrong.help("list them in a separate line: node NAME NAME"));
     } else if able % 2 == 1 {
-        let text = format!("with the witness `{name}` the number of votes is even: it makes nothing safer");
-        report
-            .push(warning("witness-even", span.clone(), text).help(format!("{able} nodes vote well: remove the line")));
+        let text = format!(
+            "the witness `{name}` makes the number of voters even, so the cluster tolerates no additional failure"
+        );
+        report.push(
+            warning("witness-even", span.clone(), text).help(format!("{able} nodes need no witness: remove the line")),
+        );
     } else if nodes.iter().take(VOTERS).all(|node| node != name) {
         let wrong =
             error("witness-without-vote", span.clone(), format!("`{name}` is not among the first {VOTERS} nodes"));
-        report.push(wrong.help("only these vote first: put the line in front of the `node` lines"));
+        report.push(wrong.help("only those nodes vote initially: move this line above the `node` lines"));
     }
 }
 
@@ -149,15 +155,15 @@ fn of_a_pair(file: &mut File, report: &mut Report) {
         report.push(error("only-of-two", span.clone(), title).help(help));
     };
     if let Some(span) = &file.tiebreaker {
-        let title = "`tiebreaker` lets one machine of two go on alone; here a majority of the nodes decides";
+        let title = "`tiebreaker` is only for two nodes; in this cluster, a majority of the nodes decides";
         refuse(span, title, "remove the line");
     }
     if let Some(span) = file.unfenced.as_ref().filter(|_| file.cluster.permits.unfenced) {
-        let title = "`unfenced_takeover` lets one machine of two go on alone; here a majority of the nodes decides";
+        let title = "`unfenced_takeover` is only for two nodes; in this cluster, a majority of the nodes decides";
         refuse(span, title, "remove the line, or write: unfenced_takeover no");
     }
     if let Some(span) = file.serial.first() {
-        let title = "a serial line joins two machines; more than two cannot all hear each other over it";
+        let title = "a serial line connects only two nodes, and this cluster has more";
         refuse(span, title, "remove the line; use ucast, bcast or mcast on two networks");
     }
     file.cluster.permits = Permits { tiebreaker_ping: false, unfenced: false };
@@ -168,8 +174,8 @@ fn media(file: &File, report: &mut Report) {
     let cluster = &file.cluster;
     let is_there = report.is_another_file() || report.complaints.iter().any(is_about_a_medium);
     if cluster.media.is_empty() && !is_there {
-        let wrong = error("no-media", file.nodes.last().cloned(), "there is no heartbeat medium")
-            .label("a medium belongs in a line below");
+        let wrong = error("no-media", file.nodes.last().cloned(), "no heartbeat path is configured")
+            .label("add a heartbeat path below this line");
         report.push(
             wrong.help("write one of: bcast eth0, ucast eth0 PEER, mcast eth0 239.0.0.1 694 1 0, serial /dev/ttyS0"),
         );
@@ -216,7 +222,8 @@ fn times(file: &mut File, report: &mut Report) {
         if keepalive.is_some() {
             let title = format!("keepalive is lowered to {k:?}, an eighth of the deadtime {d:?}");
             let told = note("keepalive-lowered", at("keepalive"), title);
-            report.push(told.help("a node must miss several heartbeats before it is given up; nothing has to be done"));
+            report
+                .push(told.help("a node must miss several heartbeats before it is declared dead; no action is needed"));
         }
     }
     let timing = &mut file.cluster.timing;
@@ -224,13 +231,13 @@ fn times(file: &mut File, report: &mut Report) {
     // R-LEASE-10: a lease outlives two keepalives and every delay allowed for.
     let budget = budget(timing);
     if !short && d < DEADTIME_MIN {
-        let title = format!("deadtime {d:?} is too short: a kernel cannot silence an address in that time");
+        let title = format!("deadtime {d:?} is too short: the kernel cannot silence a virtual IP in that time");
         report
             .push(error("lease-too-short", place, title).help(format!("write a deadtime of {DEADTIME_MIN:?} or more")));
     } else if !short && budget.allowance < ALLOWANCE {
-        let title = format!("deadtime {d:?} is for machines that never stand still for {:?}", budget.allowance);
+        let title = format!("deadtime {d:?} is only safe on nodes that never stall for {:?}", budget.allowance);
         let told = note("short-deadtime", place, title);
-        report.push(told.help("`hearth check` measures on each machine for how long it does"));
+        report.push(told.help("run `hearth check` on each node to measure how long it stalls"));
     }
     timing.warntime = given("warntime").unwrap_or(d / 2);
     timing.initdead = given("initdead").unwrap_or(INITDEAD.max(d));
@@ -238,7 +245,8 @@ fn times(file: &mut File, report: &mut Report) {
     timing.deadping = given("deadping").unwrap_or(d);
     let (warntime, initdead, deadping) = (timing.warntime, timing.initdead, timing.deadping);
     if warntime >= d {
-        let title = format!("warntime {warntime:?} is not below deadtime {d:?}: nothing will be warned of");
+        let title =
+            format!("warntime {warntime:?} is not below deadtime {d:?}, so late heartbeats will not be reported");
         report.push(warning("warntime-too-long", at("warntime"), title).help(format!("write {:?}", d / 2)));
     }
     if initdead < d {
@@ -249,13 +257,11 @@ fn times(file: &mut File, report: &mut Report) {
     if let Some((span, monitor)) =
         timing.failure_timeout.zip(file.defaults.monitor).filter(|(span, period)| span <= period)
     {
-        let title = format!("failure_timeout {span:?} is not longer than the monitor's {monitor:?}");
+        let title = format!("failure_timeout {span:?} is not longer than the monitor interval {monitor:?}");
         let told = warning("failure-timeout-short", at("failure_timeout"), title);
         report.push(
-            told.label("each failure is forgotten before the next can be seen").help(format!(
-                "write at least {:?}, or a resource that fails again and again never moves",
-                monitor * 4
-            )),
+            told.label("each failure expires before the next can be detected")
+                .help(format!("write at least {:?}; otherwise a resource that keeps failing never moves", monitor * 4)),
         );
     }
     if deadping <= k * 2 && at("deadping").is_some() {
@@ -277,19 +283,24 @@ fn watchdog(file: &File, report: &mut Report) {
     let pause = file.times.get("worst_pause").map_or(Duration::ZERO, |(pause, _)| *pause);
     let survives = timeout.saturating_sub(pet_period(timeout, keepalive));
     if timeout < keepalive * PETS_MIN {
-        let title = format!("the watchdog's {timeout:?} are less than {PETS_MIN} keepalives of {keepalive:?}");
+        let title = format!("the watchdog timeout {timeout:?} is less than {PETS_MIN} keepalives of {keepalive:?}");
         report.push(error("watchdog-too-short", span.clone(), title).help(write(keepalive * PETS_MIN)));
     } else if survives < pause {
-        let title = format!("the watchdog resets a machine that stands still for `worst_pause` {pause:?}");
+        let title = format!("the watchdog would reset a node that stalls for `worst_pause` {pause:?}");
         let wrong = error("watchdog-too-short", span.clone(), title);
         let least = (pause + keepalive).max(pause + pause / 9 + Duration::from_millis(1));
-        report.push(wrong.label(format!("it is petted up to {:?} before", timeout - survives)).help(write(least)));
+        report.push(
+            wrong
+                .label(format!("it may have been fed up to {:?} before the stall", timeout - survives))
+                .help(write(least)),
+        );
     } else if timeout < timing.lease() {
         let (lease, deadtime) = (timing.lease(), timing.deadtime);
-        let title =
-            format!("the watchdog's {timeout:?} are less than the lease, {lease:?} of a deadtime of {deadtime:?}");
+        let title = format!(
+            "the watchdog timeout {timeout:?} is shorter than the lease ({lease:?}, with a deadtime of {deadtime:?})"
+        );
         let wrong = warning("watchdog-before-lease", span.clone(), title);
-        let label = "resets a machine that stands still before anybody gives it up";
+        let label = "resets a stalled node before its peers would declare it dead";
         report.push(wrong.label(label).help(format!("{}, or a shorter deadtime", write(lease))));
     }
 }
@@ -297,10 +308,10 @@ fn watchdog(file: &File, report: &mut Report) {
 /// R-LEASE-6: the watchdog is the stronger one, and it resets the machine in all that this is for.
 fn self_fence(file: &File, report: &mut Report) {
     let (Some(span), Some(watchdog)) = (&file.self_fence, &file.cluster.watchdog) else { return };
-    let title = "`self_fence` beside `watchdog`: the watchdog resets this machine in the same case, and in worse ones";
+    let title = "`self_fence` cannot be combined with `watchdog`, which already resets this node in the same cases";
     let wrong = error("self-fence-beside-watchdog", span.clone(), title);
-    let help = format!("remove the line; or, where this machine has no {}, remove `watchdog`", watchdog.device);
-    report.push(wrong.label("for a machine without one").help(help));
+    let help = format!("remove the line; or, if this node has no {}, remove `watchdog`", watchdog.device);
+    report.push(wrong.label("only for nodes without a watchdog").help(help));
 }
 
 /// The slowest serial line with its place.
@@ -328,7 +339,7 @@ fn unwritten(file: &File, deadtime: Option<Duration>, report: &mut Report) -> Du
     }
     let title = format!("keepalive is raised from {KEEPALIVE:?} to {raised:?} for the serial line");
     let told = note("keepalive-raised", span, title).label(arithmetic(baud));
-    report.push(told.help("a higher `baud` above this line keeps the faster keepalive"));
+    report.push(told.help("to keep the shorter keepalive, set a higher `baud` above this line"));
     raised
 }
 
@@ -355,10 +366,10 @@ fn serial(file: &File, report: &mut Report) {
         );
         let complaint = if takes > keepalive {
             let title =
-                format!("the serial line is too slow: one heartbeat takes {takes:?}, the keepalive is {keepalive:?}");
+                format!("the serial line is too slow: one heartbeat takes {takes:?}, but keepalive is {keepalive:?}");
             error("serial-too-slow", span.clone(), title)
         } else if takes > keepalive / 2 {
-            let title = format!("the serial line is busy with heartbeats: {takes:?} of each {keepalive:?}");
+            let title = format!("heartbeats keep the serial line busy for {takes:?} of every {keepalive:?}");
             warning("serial-busy", span.clone(), title)
         } else {
             continue;

@@ -169,44 +169,47 @@ pub fn reload_refusals(old: &Config, new: &Config) -> Vec<String> {
     let mut refusals = Vec::new();
     if old.cluster.local != new.cluster.local {
         refusals.push(format!(
-            "this machine's name changes from {} to {}: peers know it under the old one; stop, then start",
+            "this node's name would change from {} to {}, but its peers know it by the old name; stop hearthd, \
+             then start it",
             old.cluster.local, new.cluster.local
         ));
     }
     if old.cluster.name != new.cluster.name {
         refusals.push(String::from(
-            "the cluster's name changes: it is part of every packet's tag; stop all nodes, then start",
+            "the cluster name cannot be changed by a reload, because it is used to authenticate every packet; stop \
+             all nodes, then start them",
         ));
     }
     if new.cluster.wire_version < old.cluster.wire_version {
         refusals.push(format!(
-            "`wire_version` goes down to {}: the record may have a newer one in use; restart hearthd, and see its status",
+            "`wire_version` cannot be lowered to {} by a reload, because the cluster may already use a newer version; \
+             restart hearthd, and check `hearth status`",
             new.cluster.wire_version
         ));
     }
     let (a, b) = (&old.cluster, &new.cluster);
     if a.gate && !b.gate {
         refusals.push(String::from(
-            "`gate no`: a peer that heard this node say it has a gate would take its addresses without waiting for their \
-             lifetime; restart hearthd here: groups move to the peer meanwhile",
+            "`gate no` cannot be applied by a reload: peers rely on this node's address gate, and would take over its \
+             virtual IPs before they expire; restart hearthd on this node (its groups move to the peer meanwhile)",
         ));
     }
     if a.watchdog != b.watchdog {
         refusals.push(String::from(
-            "`watchdog` changes: it is armed and closed with the daemon; restart hearthd, one node after the other: groups \
-             move to the peer meanwhile",
+            "`watchdog` cannot be changed by a reload, because it is armed when the daemon starts; restart hearthd on \
+             one node at a time (groups move to the peer meanwhile)",
         ));
     }
     if b.tiebreaker_disk.is_some() && a.tiebreaker_disk != b.tiebreaker_disk {
         refusals.push(String::from(
-            "`tiebreaker disk` changes: what was claimed on one disk is unknown on another; restart hearthd on both nodes \
-             while they hear each other",
+            "`tiebreaker disk` cannot be changed by a reload, because the disk lock does not carry over to another \
+             disk; restart hearthd on both nodes while they can reach each other",
         ));
     }
     if a.record != b.record {
         refusals.push(String::from(
-            "`record` changes: a recording begins with the daemon; restart hearthd, one node after the other: groups move to \
-             the peer meanwhile",
+            "`record` cannot be changed by a reload, because recording begins when the daemon starts; restart hearthd \
+             on one node at a time (groups move to the peer meanwhile)",
         ));
     }
     refusals
@@ -217,7 +220,8 @@ pub fn list_refusal(old: &[NodeName], new: &[NodeName]) -> Option<String> {
     let kept: Vec<&str> = old.iter().filter(|node| new.contains(node)).map(|node| node.as_str()).collect();
     if !new.iter().filter(|node| old.contains(node)).map(|node| node.as_str()).eq(kept.iter().copied()) {
         return Some(format!(
-            "the order of the nodes changes, and the first seven vote: keep it over all `node` and `witness` lines: {}",
+            "the order of the nodes must not change, because the first seven are the voters; keep this order across \
+             all `node` and `witness` lines: {}",
             kept.join(", ")
         ));
     }
@@ -229,8 +233,8 @@ pub fn list_refusal(old: &[NodeName], new: &[NodeName]) -> Option<String> {
     let gone = gone.join(", ");
     Some(match old.len() {
         0..=2 => format!(
-            "{gone} is taken out of a pair: a pair is not made smaller while it runs; `hearth stop` on {gone} is enough, the other \
-             one goes on alone"
+            "{gone} cannot be removed from a running two-node cluster; run `hearth stop` on {gone} instead, and the \
+             other node continues without it"
         ),
         _ => format!("{gone} cannot be removed in one step: remove one node at a time with `hearth node remove`"),
     })

@@ -80,7 +80,7 @@ fn add(ha_cf: &str, node: &NodeName, ucast: &[(String, IpAddr)]) -> Result<Strin
         return Ok(ha_cf.to_string());
     }
     if !is_plain(node.as_str()) {
-        return Err(format!("`{node}` is no name of a machine"));
+        return Err(format!("`{node}` is not a valid node name"));
     }
     let mut interfaces: Vec<&str> = Vec::new();
     for (_, line) in lines(ha_cf) {
@@ -93,11 +93,12 @@ fn add(ha_cf: &str, node: &NodeName, ucast: &[(String, IpAddr)]) -> Result<Strin
     }
     if let Some(missing) = interfaces.iter().find(|name| !ucast.iter().any(|(given, _)| given == *name)) {
         return Err(format!(
-            "ha.cf has `ucast {missing}` lines: say the address of {node} there (--ucast {missing}=ADDRESS)"
+            "ha.cf has `ucast {missing}` lines, so the address of {node} on that interface is required (--ucast \
+             {missing}=ADDRESS)"
         ));
     }
     if let Some((stranger, _)) = ucast.iter().find(|(given, _)| !interfaces.contains(&given.as_str())) {
-        return Err(format!("ha.cf has no `ucast {stranger}` line: {node} needs no address there"));
+        return Err(format!("ha.cf has no `ucast {stranger}` line, so {node} needs no address on that interface"));
     }
     let last =
         |kinds: &[&str]| lines(ha_cf).filter(|(_, line)| directive(line).is_some_and(|it| kinds.contains(&it))).last();

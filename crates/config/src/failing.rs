@@ -59,22 +59,24 @@ pub(crate) fn line(name: &Word<'_>, values: &[Word<'_>], report: &mut Report) ->
     let help = match name.text {
         "on_fail" => {
             says.on_fail = OnFail::ALL.into_iter().find(|word| word.as_str().eq_ignore_ascii_case(&text));
-            "write restart, ignore, block, stop, standby or fence; behind it a resource as haresources has it, or nothing: all"
+            "write restart, ignore, block, stop, standby or fence, optionally followed by a resource from haresources \
+             (default: all)"
         }
         "migration_threshold" => {
             says.threshold = match text.to_ascii_lowercase().as_str() {
                 "inf" | "infinity" | "off" | "0" => Some(0),
                 text => text.parse().ok().filter(|count| (1..=MOST).contains(count)),
             };
-            "write how many failures move a group, or `off`; behind it a resource as haresources has it, or nothing: all"
+            "write the number of failures that moves a group, or `off`, optionally followed by a resource from \
+             haresources (default: all)"
         }
         _ => {
             says.timeout = time(values);
-            "write a time such as 10m, or `off`, and a resource as haresources has it"
+            "write a duration such as 10m, or `off`, followed by a resource from haresources"
         }
     };
     if says == Failing::default() {
-        report.push(error("bad-value", at, format!("`{text}` does not fit here")).help(help));
+        report.push(error("bad-value", at, format!("`{text}` is not a valid value here")).help(help));
         return None;
     }
     Some(Line { says, of })
@@ -107,7 +109,7 @@ pub(crate) fn policy(
             let ids: BTreeSet<&str> = resources().map(|resource| resource.id.as_str()).collect();
             let known = ids.iter().copied().collect::<Vec<_>>().join(", ");
             let wrong = error("unknown-resource", span.clone(), format!("there is no resource `{name}`"));
-            let wrong = wrong.help(format!("write it as haresources has it, or what stands before its `::`: {known}"));
+            let wrong = wrong.help(format!("write it as in haresources, or only the part before its `::`: {known}"));
             report.push(wrong.nearest(name, ids.into_iter()));
         }
         for resource in meant {
@@ -117,8 +119,8 @@ pub(crate) fn policy(
         let what = (says.on_fail.is_some(), says.threshold.is_some(), name.as_str());
         if let Some(first) = seen.insert(what, span.clone()) {
             let (line, _) = place(text, first.start);
-            let wrong = error("duplicate-directive", span.clone(), format!("the same is said of `{name}` twice"));
-            report.push(wrong.label(format!("the first is in line {line}")).help("remove one of the two"));
+            let wrong = error("duplicate-directive", span.clone(), format!("this option is set twice for `{name}`"));
+            report.push(wrong.label(format!("the first is on line {line}")).help("remove one of the two"));
         }
     }
     if !has_device {
@@ -126,7 +128,7 @@ pub(crate) fn policy(
         let all = all.flat_map(|it| [&mut it.on_fail, &mut it.on_start_fail]);
         let fencing = all.filter(|response| **response == Some(OnFail::Fence));
         if fencing.map(|response| *response = Some(OnFail::Standby)).count() > 0 {
-            let title = "`on_fail fence` without a fence device is read as `standby`";
+            let title = "`on_fail fence` is treated as `standby`, because no fence device is configured";
             report.push(warning("no-device", None, title).help("configure one with `stonith_host`"));
         }
     }

@@ -44,14 +44,16 @@ pub(crate) fn check(file: &mut File, report: &mut Report) {
     let named_well = report.complaints[errors..].iter().all(|it| it.level != Level::Error);
     if let Some(span) = file.tiebreaker.clone() {
         // R-PAIR-1: the stronger one counts alone, so the weaker would be an option that does nothing.
-        let title = "`tiebreaker` is never used beside a fence device: a lost machine is fenced, or nothing moves";
+        let title = "`tiebreaker` cannot be combined with a fence device: groups fail over only after the lost node \
+            has been fenced";
         report.push(
-            error("two-permits", span, title).help("remove the line; `ping` lines stay and say who fences first"),
+            error("two-permits", span, title)
+                .help("remove the line; keep the `ping` lines, which decide which node fences first"),
         );
     }
     if let Some(span) = file.unfenced.clone().filter(|_| file.cluster.permits.unfenced) {
-        let title =
-            "`unfenced_takeover` is never used beside a fence device: a lost machine is fenced, or nothing moves";
+        let title = "`unfenced_takeover` cannot be combined with a fence device: groups fail over only after the lost \
+            node has been fenced";
         report.push(error("two-permits", span, title).help("remove the line"));
     }
     file.cluster.permits = crate::Permits { tiebreaker_ping: false, unfenced: false };
@@ -62,7 +64,7 @@ pub(crate) fn check(file: &mut File, report: &mut Report) {
     default_timeout(file, report);
     for gap in gaps(file).into_iter().filter(|_| named_well) {
         let (kind, span) = at.clone().unzip();
-        let wrong = warning("not-covered", span, gap).label("the fence devices end here");
+        let wrong = warning("not-covered", span, gap).label("the list of fence devices ends here");
         let way_out = match kind {
             Some(FileKind::Crm) => "add a primitive of class stonith, or a name to pcmk_host_list",
             _ => "add a `stonith_host` line, or a name to pcmk_host_list",
@@ -109,8 +111,9 @@ fn names(file: &File, written: &WrittenDevice, all: &[WrittenDevice], report: &m
     let known = || nodes.iter().map(NodeName::as_str);
     let stranger = |name: &NodeName| !nodes.contains(name);
     if let (Some(user), Some(span)) = (written.device.user.as_ref().filter(|user| stranger(user)), &written.host) {
-        let title = format!("no `node` line names `{user}`");
-        let wrong = error("unknown-node", span.clone(), title).help("write the machine that can use the device, or *");
+        let title = format!("no `node` line lists `{user}`");
+        let wrong = error("unknown-node", span.clone(), title)
+            .help("write the node that can use the device, or * for all nodes");
         report.push(wrong.nearest(user.as_str(), known()));
     }
     // A device may serve other clusters too. But a name that resembles a node without any device is probably a mistake.
@@ -120,7 +123,7 @@ fn names(file: &File, written: &WrittenDevice, all: &[WrittenDevice], report: &m
         let same_host = |node: &NodeName| node.as_str().split('.').next() == target.as_str().split('.').next();
         let is_mistake = uncovered.iter().any(same_host)
             || nearest(target.as_str(), uncovered.iter().map(NodeName::as_str)).is_some();
-        let (span, title) = (written.targets.clone(), format!("no `node` line names `{target}`"));
+        let (span, title) = (written.targets.clone(), format!("no `node` line lists `{target}`"));
         let complaint = match is_mistake {
             true => error("unknown-node", span, title),
             false => warning("unused-target", span, title).label("this name is ignored"),
@@ -134,7 +137,7 @@ pub(crate) fn of_a_lone_start(file: &File, report: &mut Report) {
     let (Some(span), cluster) = (file.wait_for_all.clone(), &file.cluster) else { return };
     let fencing = &cluster.fencing;
     let [one, other] = &cluster.nodes[..] else {
-        let title = "`wait_for_all` is for two nodes; of more, a majority starts";
+        let title = "`wait_for_all` is only for two nodes; a larger cluster starts as soon as it has a majority";
         return report.push(error("only-of-two", span, title).help("remove the line"));
     };
     if !fencing.is_configured() {
@@ -144,9 +147,9 @@ pub(crate) fn of_a_lone_start(file: &File, report: &mut Report) {
     let can_be_asked = |position: &usize| fencing.devices.get(*position).is_some_and(|it| it.knows_power());
     for (user, target) in [(one, other), (other, one)].into_iter().filter(|_| fencing.starts_alone) {
         if !fencing.levels(user, target).first().is_some_and(|level| level.iter().all(can_be_asked)) {
-            let title = format!("`wait_for_all no`: {user} cannot ask whether {target} is off");
+            let title = format!("`wait_for_all no`: {user} cannot query whether {target} is powered off");
             let help = format!(
-                "make a `fence_*` program that switches power its first device for {target}, or remove the line"
+                "make a `fence_*` agent that switches power the first fence device for {target}, or remove the line"
             );
             report.push(error("needs-fence-device", span.clone(), title).help(help));
         }
@@ -163,32 +166,34 @@ pub(crate) fn of_a_disk(file: &File, report: &mut Report) {
     }
     slot_names(file, &span, report);
     let Some(watchdog) = &cluster.watchdog else {
-        let title = "`stonith disk` needs a watchdog: a machine that cannot read its slot is reset by nothing else";
+        let title = "`stonith disk` needs a watchdog: nothing else resets a node that cannot read its disk slot";
         return report.push(error("disk-needs-watchdog", span, title).help("write: watchdog /dev/watchdog 10s"));
     };
     let needs = slot_needs(watchdog.timeout);
     if cluster.fencing.timeout < needs {
         let (fence, timeout) = (cluster.fencing.timeout, watchdog.timeout);
-        let title = format!("a pill on the shared disk proves nothing within `timeout fence` {fence:?}");
+        let title =
+            format!("`timeout fence` {fence:?} is too short for a poison pill on the shared disk to take effect");
         let arithmetic = format!(
-            "1.05 x ({SLOT_PATIENCE_MIN:?} without a look + watchdog {timeout:?}) + {SLOT_MARGIN:?} + {SLOT_IO:?} to write"
+            "1.05 x ({SLOT_PATIENCE_MIN:?} without a read + watchdog {timeout:?}) + {SLOT_MARGIN:?} + \
+             {SLOT_IO:?} to write"
         );
         let wrong = error("disk-too-late", span, title).label(arithmetic);
         let seconds = needs.as_millis().div_ceil(1000);
-        report.push(wrong.help(format!("write: timeout fence {seconds}s, or a shorter watchdog")));
+        report.push(wrong.help(format!("write: timeout fence {seconds}s, or a shorter watchdog timeout")));
     }
 }
 
 /// A slot for every node, and names that fit into one.
 fn slot_names(file: &File, span: &Range<usize>, report: &mut Report) {
     if file.cluster.nodes.len() > SLOTS {
-        let title = format!("a shared disk has room for {SLOTS} nodes, and there are {}", file.cluster.nodes.len());
-        report
-            .push(error("disk-nodes", span.clone(), title).help("turn nodes off by fence devices, without this line"));
+        let title =
+            format!("a shared disk has slots for {SLOTS} nodes, but the cluster has {}", file.cluster.nodes.len());
+        report.push(error("disk-nodes", span.clone(), title).help("remove this line, and use other fence devices"));
     }
     for name in file.cluster.nodes.iter().filter(|name| name.as_str().len() > SLOT_NAME) {
         let wrong = error("disk-name", span.clone(), format!("`{name}` is too long for a slot of the shared disk"));
-        report.push(wrong.help(format!("names there have at most {SLOT_NAME} letters")));
+        report.push(wrong.help(format!("a slot holds a node name of at most {SLOT_NAME} characters")));
     }
 }
 
@@ -198,14 +203,16 @@ pub(crate) fn of_a_tiebreaker(file: &mut File, report: &mut Report) {
     slot_names(file, &span, report);
     if let Some(unfenced) = file.unfenced.clone().filter(|_| file.cluster.permits.unfenced) {
         let title =
-            "`unfenced_takeover` is never used beside `tiebreaker disk`: who is not favoured goes on with nothing";
+            "`unfenced_takeover` cannot be combined with `tiebreaker disk`: a node without the disk lock runs nothing";
         report.push(error("two-permits", unfenced, title).help("remove the line"));
     }
     file.cluster.permits = crate::Permits { tiebreaker_ping: false, unfenced: false };
     let timing = &file.cluster.timing;
     if timing.lease() < TIEBREAKER_LEASE_MIN {
-        let title = format!("a lease of {:?} leaves the disk no time to answer", timing.lease());
-        let label = format!("a claim takes six accesses, within half a lease; {TIEBREAKER_LEASE_MIN:?} is the least");
+        let title = format!("a lease of {:?} is too short for the tiebreaker disk", timing.lease());
+        let label = format!(
+            "taking the disk lock needs six accesses within half a lease; the minimum lease is {TIEBREAKER_LEASE_MIN:?}"
+        );
         let wrong = warning("tiebreaker-too-late", span, title).label(label);
         report.push(wrong.help(format!("write a deadtime of {:?} or more", TIEBREAKER_LEASE_MIN * 5 / 4)));
     }
@@ -220,7 +227,7 @@ fn gaps(file: &File) -> Vec<String> {
         let without: Vec<String> =
             others.filter(|user| cluster.fencing.levels(user, target).is_empty()).map(ToString::to_string).collect();
         if !without.is_empty() {
-            gaps.push(format!("no fence device turns `{target}` off from {}", without.join(", ")));
+            gaps.push(format!("no fence device can fence `{target}` from {}", without.join(", ")));
         }
     }
     gaps

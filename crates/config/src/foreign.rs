@@ -27,24 +27,24 @@ pub(crate) fn instead(agent: &str, exists: impl Fn(&str) -> bool) -> Option<(Str
                 _ => "resource-agents",
             };
             (
-                format!("there is no OCF agent `{agent}` on this machine"),
+                format!("there is no OCF agent `{agent}` on this node"),
                 match agent.split(':').count() {
-                    3 => format!("install the package that has it (Debian: {package})"),
-                    _ => "written as ocf:PROVIDER:TYPE::NAME=VALUE".into(),
+                    3 => format!("install the package that provides it (Debian: {package})"),
+                    _ => "write: ocf:PROVIDER:TYPE::NAME=VALUE".into(),
                 },
             )
         }
         ("systemd", _) if name.ends_with('@') => (
-            format!("`{name}` is a template, of which systemd makes units"),
-            format!("write which one, such as systemd:{name}main"),
+            format!("`{name}` is a systemd template, not a unit"),
+            format!("name an instance, such as systemd:{name}main"),
         ),
         ("systemd" | "upstart" | "service", _) => (
-            format!("systemd has no unit `{name}` on this machine"),
-            "install the service; `systemctl list-unit-files` shows the names, written as systemd:NAME".into(),
+            format!("systemd has no unit `{name}` on this node"),
+            "install the service, or look up its name with `systemctl list-unit-files` and write systemd:NAME".into(),
         ),
         ("lsb" | "heartbeat", None) => {
             let help = if exists(name) { format!("write: {name}") } else { format!("write `{name}`, and install it") };
-            (format!("`{agent}` is named without its class here"), help)
+            (format!("`{agent}` must be written without its class here"), help)
         }
         ("stonith", _) => (
             format!("`{agent}` is a fence device, not a resource"),

@@ -176,9 +176,9 @@ impl<'a> Reader<'a> {
         let mut resources = Vec::from_iter(rest.is_empty().then(|| self.placeholder(&observers)).flatten());
         if rest.is_empty() && resources.is_empty() {
             self.report.push(
-                error("empty-value", first.span.clone(), format!("nothing stands behind `{}`", first.text))
+                error("empty-value", first.span.clone(), format!("`{}` is not followed by any resources", first.text))
                     .label("no resource")
-                    .help("write what runs there: an address, a script; or remove the line"),
+                    .help("add resources, such as an address or a script, or remove the line"),
             );
         }
         for word in &rest {
@@ -208,7 +208,7 @@ impl<'a> Reader<'a> {
             if part.is_empty() {
                 let wrong = error("empty-name", first.span.clone(), format!("`{}` has an empty name", first.text));
                 let names: Vec<&str> = first.text.split(',').filter(|name| !name.is_empty()).collect();
-                self.report.push(wrong.help("write one comma between two nodes, and no blank").fix(names.join(",")));
+                self.report.push(wrong.help("separate nodes with one comma and no space").fix(names.join(",")));
                 return None;
             }
             let node = NodeName::new(part);
@@ -218,7 +218,7 @@ impl<'a> Reader<'a> {
             }
             // Without any node in ha.cf that could run something, that is what is said, once.
             if self.nodes.witnesses.contains(&node) && self.nodes.witnesses.len() < self.nodes.all.len() {
-                let wrong = error("witness-preferred", span, format!("`{part}` is a witness and runs nothing"));
+                let wrong = error("witness-preferred", span, format!("`{part}` is a witness and cannot run resources"));
                 let able = self.nodes.all.iter().filter(|node| !self.nodes.witnesses.contains(node));
                 let able = able.map(|node| node.as_str()).collect::<Vec<_>>().join(", ");
                 self.report.push(wrong.label("votes only").help(format!("name one of: {able}")));
@@ -237,23 +237,24 @@ impl<'a> Reader<'a> {
             });
             let known = self.nodes.all.iter().map(|n| n.as_str()).collect::<Vec<_>>().join(", ");
             self.report.push(match glued {
-                Some(node) => error("glued-node", span, "node and address are one word")
-                    .label("a blank is missing")
-                    .help(format!("write a blank behind `{node}`"))
+                Some(node) => error("glued-node", span, "the node and the address are written as one word")
+                    .label("a space is missing")
+                    .help(format!("add a space after `{node}`"))
                     .fix(format!("{node} {}", part.get(node.as_str().len()..).unwrap_or(""))),
                 None if is_ipv4ish(part) || part.contains("::") || self.environment.script(part).is_some() => {
                     error("node-missing", span, format!("the line begins with the resource `{part}`, not with a node"))
-                        .label("a node belongs in front")
-                        .help(format!("nodes of ha.cf: {known}; if it belongs to the line before, end that with `\\`"))
+                        .label("expected a node here")
+                        .help(format!(
+                            "nodes in ha.cf: {known}; to continue the previous line, end that line with `\\`"
+                        ))
                 }
                 None => self.unknown_node(part, span, &known),
             });
             return None;
         }
         if preferred.is_empty() {
-            let wrong = error("nobody-alone", first.span.clone(), "nobody is to run this group");
-            self.report
-                .push(wrong.help("write the nodes that may run it in front: alpha,beta,nobody; or remove the line"));
+            let wrong = error("nobody-alone", first.span.clone(), "no node is allowed to run this group");
+            self.report.push(wrong.help("list the nodes that may run it first: alpha,beta,nobody; or remove the line"));
             return None;
         }
         preferred.extend(nobody);
@@ -262,8 +263,8 @@ impl<'a> Reader<'a> {
 
     fn warn_of_secret(&mut self, word: &Word<'_>) {
         if holds_secret(word.text) {
-            let told = warning("secret-in-name", word.span.clone(), "A PASSWORD STANDS IN haresources");
-            let told = told.label("whoever may read this file or the list of processes knows it");
+            let told = warning("secret-in-name", word.span.clone(), "haresources CONTAINS A PASSWORD");
+            let told = told.label("visible to anyone who can read this file or the process list");
             self.report
                 .push(told.help("write it into a file of mode 600 that the script or mount reads: credentials=FILE"));
         }
@@ -319,14 +320,14 @@ impl<'a> Reader<'a> {
     }
 
     fn unknown_node(&self, part: &str, span: Range<usize>, known: &str) -> crate::Complaint {
-        let wrong = error("unknown-node", span, format!("`{part}` is not a `node` of ha.cf"));
+        let wrong = error("unknown-node", span, format!("`{part}` is not a node in ha.cf"));
         if strange::is_comment(part) {
             return wrong.help("a comment begins with `#`");
         }
         if hearth_placement::is_keyword(part) {
-            return wrong.help("crm syntax belongs into the file resources.crm");
+            return wrong.help("crm syntax belongs in resources.crm");
         }
-        let wrong = wrong.help(format!("nodes of ha.cf: {known}"));
+        let wrong = wrong.help(format!("nodes in ha.cf: {known}"));
         let short =
             part.split('.').next().and_then(|host| self.nodes.all.iter().find(|node| **node == NodeName::new(host)));
         match short {
@@ -346,11 +347,11 @@ impl<'a> Reader<'a> {
         let (code, span) = ("quoted", word.span.clone());
         let bare = parts().map(|part| quotes::bare(part).unwrap_or(part)).collect::<Vec<_>>().join("::");
         if native {
-            let wrong = error(code, span, "resources stand without quotes").help(format!("write: {bare}"));
+            let wrong = error(code, span, "resources must not be quoted").help(format!("write: {bare}"));
             self.report.push(wrong.fix(bare));
             return None;
         }
-        let told = warning(code, span, "the quotes are part of what the script is told");
+        let told = warning(code, span, "the quotes are passed to the script as part of its arguments");
         self.report.push(told.help(format!("write: {bare}")).fix(bare));
         Some(())
     }
@@ -399,7 +400,7 @@ impl<'a> Reader<'a> {
         let (before, behind) = agent.split_once([':', '=']).unwrap_or((agent, ""));
         let is_keyword = ["check", "needs", "prefers", "notify"].contains(&before);
         if !behind.is_empty() && (NATIVE.contains(&before) || is_keyword || exists(before)) {
-            let title = format!("`::` stands between `{before}` and what it is told");
+            let title = format!("`{before}` must be separated from its arguments by `::`");
             let fix = if is_keyword { format!("{before}::{behind}") } else { agent.replace(['=', ':'], "::") };
             self.report.push(error("one-colon", span, title).help(format!("write: {fix}")).fix(fix));
             return None;
@@ -434,11 +435,11 @@ impl<'a> Reader<'a> {
                 Some(first) => {
                     let (line, column) = place(self.text, first.start);
                     let (kind, what) = key.split_once(':').unwrap_or(("resource", key));
-                    let wrong = error("owned-twice", word.span.clone(), format!("the {kind} `{what}` stands twice"));
+                    let wrong = error("owned-twice", word.span.clone(), format!("the {kind} `{what}` is listed twice"));
                     self.report.push(
                         wrong
-                            .label(format!("the first is in line {line}, column {column}"))
-                            .help("it can be on one node only, in one group: remove one of the two"),
+                            .label(format!("the first is on line {line}, column {column}"))
+                            .help("it can belong to only one group: remove one of the two"),
                     );
                     return;
                 }

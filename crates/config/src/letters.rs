@@ -48,8 +48,8 @@ fn plain_letter(letter: char) -> char {
 pub(crate) fn lookalike(words: &[Word<'_>], report: &mut Report) -> bool {
     let plain = |word: &Word<'_>| Some(plain(word.text)).filter(|plain| plain != word.text);
     let Some((word, meant)) = words.iter().find_map(|word| Some((word, plain(word)?))) else { return false };
-    let title = format!("`{}` has letters that only look like plain ones", word.text);
-    let wrong = error("lookalike", word.span.clone(), title).label("from another keyboard or a word processor");
+    let title = format!("`{}` contains characters that only look like ASCII", word.text);
+    let wrong = error("lookalike", word.span.clone(), title).label("from another keyboard layout or a word processor");
     report.push(wrong.help(format!("write: {meant}")).fix(meant));
     true
 }
@@ -60,11 +60,12 @@ pub(crate) fn unreadable(words: &[Word<'_>], report: &mut Report) -> bool {
     let mut found = false;
     for word in words.iter().filter(|word| !word.text.bytes().all(|byte| byte.is_ascii_graphic())) {
         let wrong = if word.text.contains(char::REPLACEMENT_CHARACTER) {
-            let wrong = error("not-utf8", word.span.clone(), "this word is not UTF-8 text");
-            wrong.help("write it anew; bytes of other encodings may stand in comments only")
+            let wrong = error("not-utf8", word.span.clone(), "this word is not valid UTF-8");
+            wrong.help("retype it; other encodings are allowed only in comments")
         } else if let Some(letter) = invisible(word.text) {
-            let title = format!("an invisible character, U+{:04X}, stands in this word", u32::from(letter));
-            let help = "delete the word and write it anew by hand: what is copied from a page or a document brings such characters";
+            let title = format!("this word contains an invisible character, U+{:04X}", u32::from(letter));
+            let help = "delete the word and retype it: text copied from a web page or a document often contains \
+                such characters";
             error("invisible-character", word.span.clone(), title).help(help)
         } else {
             continue;

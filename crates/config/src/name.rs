@@ -32,20 +32,20 @@ pub(crate) fn no_name(word: &Word<'_>) -> Option<Complaint> {
     let strange = word.text.chars().find(|letter| is_strange(*letter)).or(word.text.chars().last()).unwrap_or(' ');
     let quoted = quotes::bare(word.text).is_some();
     let title = match meant.is_empty() {
-        true => format!("`{}` is no name of a machine", word.text),
-        false => format!("`{}`: `{strange}` cannot be part of a machine's name", word.text),
+        true => format!("`{}` is not a valid node name", word.text),
+        false => format!("`{}`: a node name cannot contain `{strange}`", word.text),
     };
     let wrong = error("bad-name", word.span.clone(), title);
     Some(match meant {
-        "" => wrong.help("names stand one behind the other, with a blank between them: node alpha beta"),
-        _ if meant.contains(is_strange) => wrong.help("write the name as `uname -n` prints it there"),
+        "" => wrong.help("separate node names with spaces: node alpha beta"),
+        _ if meant.contains(is_strange) => wrong.help("write the name as `uname -n` prints it on that node"),
         _ if quoted => wrong.help("write it without quotes").fix(meant),
-        _ => wrong.help("write the name alone, as `uname -n` prints it there").fix(meant),
+        _ => wrong.help("write only the name, as `uname -n` prints it on that node").fix(meant),
     })
 }
 
 /// The complaint about `=` or `:` between a directive and its value, as other kinds of files have it.
 pub(crate) fn no_sign(directive: &str, span: Range<usize>) -> Complaint {
-    let title = format!("behind `{directive}` stands a blank, and neither `=` nor `:`");
+    let title = format!("`{directive}` must be followed by a space, not by `=` or `:`");
     error("equals-sign", span, title).help(format!("write: {directive} VALUE"))
 }

@@ -23,8 +23,12 @@ pub(crate) fn derive(file: &mut File, report: &mut Report) {
     let Some((_, span)) = outage.clone().or(pause.clone()) else { return };
     let mut twice = ["keepalive", "deadtime"].into_iter().filter_map(|name| given(name).map(|(_, span)| (name, span)));
     if let Some((name, at)) = twice.next() {
-        let wrong = error("time-twice", at, format!("`{name}` follows from `max_outage` and `worst_pause`"));
-        return report.push(wrong.help("remove the line, or write keepalive and deadtime and neither of the two"));
+        let wrong = error(
+            "time-twice",
+            at,
+            format!("`{name}` cannot be set, because it is derived from `max_outage` and `worst_pause`"),
+        );
+        return report.push(wrong.help("remove the line, or set keepalive and deadtime instead of those two options"));
     }
     let (outage, pause) = (outage.map(|(time, _)| time), pause.map_or(Duration::ZERO, |(time, _)| time));
     let Some(outage) = outage else { return write(file, report, span, DEADTIME.max(usual_for(pause)), pause) };
@@ -33,10 +37,13 @@ pub(crate) fn derive(file: &mut File, report: &mut Report) {
     let bears = |deadtime| room(file.cluster.timing, deadtime, KEEPALIVE_MIN).is_some_and(|most| most >= pause);
     if !bears(left(fences)) && bears(left(least)) {
         // What was always accepted still is, but not without a word.
-        let title = format!("`max_outage` {outage:?} does not hold where the pill on the shared disk is needed");
+        let title = format!("`max_outage` {outage:?} cannot be met if a node has to be fenced by poison pill");
         let wrong = warning("outage-without-pill", span.clone(), title);
-        let told = wrong.label(format!("fence devices may take {fences:?} with the other node's turn"));
-        report.push(told.help("write a longer one, a shorter watchdog, or a power switch above `stonith disk`"));
+        let told =
+            wrong.label(format!("fencing may take {fences:?}, including the wait for the other node to fence first"));
+        report.push(told.help(
+            "raise `max_outage`, shorten the watchdog timeout, or configure a power switch above `stonith disk`",
+        ));
         fences = least;
     }
     let deadtime = left(fences);
@@ -44,10 +51,10 @@ pub(crate) fn derive(file: &mut File, report: &mut Report) {
         let lines = needed_by_lines(file).unwrap_or_default();
         let needed = usual_for(pause).max(lines * RATIO) * deadtimes + fences + REACTION;
         let asked = if pause.is_zero() { String::new() } else { format!(" for pauses of {pause:?}") };
-        let title = format!("`max_outage` {outage:?} leaves a deadtime of {deadtime:?}: too short{asked}");
-        let spent = format!("fence devices may take {fences:?} of it");
+        let title = format!("`max_outage` {outage:?} leaves a deadtime of {deadtime:?}, which is too short{asked}");
+        let spent = format!("fencing may take {fences:?} of it");
         let wrong = error("outage-too-short", span, title).label(if fences.is_zero() { String::new() } else { spent });
-        let shorter = if fences.is_zero() { "" } else { ", or a `timeout fence` that the device really needs" };
+        let shorter = if fences.is_zero() { "" } else { ", or lower `timeout fence` to what the device really needs" };
         return report.push(wrong.help(format!("write: max_outage {}ms{shorter}", needed.as_millis())));
     }
     write(file, report, span, deadtime, pause);
@@ -72,9 +79,9 @@ fn write(file: &mut File, report: &mut Report, span: Range<usize>, deadtime: Dur
     let left = room(file.cluster.timing, deadtime, KEEPALIVE_MIN).unwrap_or_default().saturating_sub(pause);
     let keepalive = usual.min(KEEPALIVE_MIN + left / 2);
     let keepalive = Duration::from_millis(u64::try_from(keepalive.as_millis()).unwrap_or(u64::MAX));
-    let title = format!("keepalive {keepalive:?} and deadtime {deadtime:?} follow from this");
+    let title = format!("keepalive {keepalive:?} and deadtime {deadtime:?} are derived from this setting");
     let told = note("times-derived", span.clone(), title);
-    report.push(told.help("nothing has to be done; `hearth check` shows what they promise"));
+    report.push(told.help("no action is needed; `hearth check` shows the resulting failover times"));
     file.times.insert("keepalive", (keepalive, span.clone()));
     file.times.insert("deadtime", (deadtime, span));
 }

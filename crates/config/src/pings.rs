@@ -32,27 +32,27 @@ pub(crate) fn check(file: &mut File, groups: &[GroupSpec], environment: &dyn Env
         }
         let what = match target.addresses.iter().any(moves) {
             true => ("a virtual IP", "virtual IPs"),
-            false => ("a machine", "machines"),
+            false => ("a node", "nodes"),
         };
         let title = match others.is_empty() {
-            true => format!("the ping node `{}` is {} of this cluster: it counts for nothing", target.name, what.0),
-            false => format!("{} of this cluster in the ping group `{}` count for nothing", what.1, target.name),
+            true => format!("the ping node `{}` is {} of this cluster, so it is ignored", target.name, what.0),
+            false => format!("{} of this cluster in the ping group `{}` are ignored", what.1, target.name),
         };
         let label = match target.addresses.iter().any(moves) {
             true => "answers wherever its group runs",
-            false => "silent just when that machine is down",
+            false => "stops answering exactly when that node is down",
         };
         target.addresses = others;
         found = true;
         let told = warning("own-ping", span.clone(), title).label(label);
-        report.push(told.help("name what lies beyond both machines instead, such as the router"));
+        report.push(told.help("use a host outside the cluster instead, such as the router"));
     }
     if let Some(span) = file.tiebreaker.clone()
         && file.cluster.permits.tiebreaker_ping
         && found
         && !file.cluster.ping_targets.iter().any(PingTarget::counts)
     {
-        let title = "`tiebreaker ping` has no ping node that counts: NOBODY TAKES OVER when a machine is lost";
+        let title = "`tiebreaker ping` has no usable ping node: THERE WILL BE NO FAILOVER when a node is lost";
         report.push(warning("no-ping", span, title).help("write: ping ADDRESS-OF-THE-ROUTER"));
     }
 }

@@ -16,10 +16,10 @@ const NOTES_SHOWN: usize = 100;
 /// Kinds that say that a line is none of this file, and how such lines begin. More than [`SHOWN`] of them are one complaint:
 /// something else stands there.
 const STRANGE: [(&str, &str); 4] = [
-    ("unknown-directive", "no directive of ha.cf"),
-    ("unknown-node", "no `node` of ha.cf"),
-    ("node-missing", "no `node` of ha.cf"),
-    ("bad-key-number", "neither `auth` nor the number of a key"),
+    ("unknown-directive", "an unknown directive"),
+    ("unknown-node", "a name that is not a node in ha.cf"),
+    ("node-missing", "a name that is not a node in ha.cf"),
+    ("bad-key-number", "neither `auth` nor a key number"),
 ];
 
 fn shown(level: Level) -> usize {
@@ -98,12 +98,12 @@ impl Report {
                 last.code = "another-file";
                 last.title = alloc::format!("{count} lines from here on begin with {how}");
                 last.label = "the first of them".into();
-                last.help = Some("was a log, or another file, written into this one? Take these lines out".into());
+                last.help = Some("remove these lines if a log or another file was written into this one".into());
             } else {
                 let shown = shown(last.level);
-                last.title = alloc::format!("{} more complaints like the {shown} before (`{code}`)", count - shown);
+                last.title = alloc::format!("{} more diagnostics like the previous {shown} (`{code}`)", count - shown);
                 last.label = "the next of them".into();
-                last.help = Some("mend those that are shown, and check again".into());
+                last.help = Some("fix those that are shown, and check again".into());
             }
             last.fix = None;
             self.complaints.push(last);

@@ -74,7 +74,7 @@ pub(crate) fn read(name: &Word<'_>, values: &[Word<'_>], report: &mut Report) ->
             }
             _ => format!("write a time of at least {INTERVAL_MIN:?}, then a resource or check: monitor 2 needs"),
         };
-        report.push(error("bad-value", whole(value, name), format!("`{text}` does not fit here")).help(help));
+        report.push(error("bad-value", whole(value, name), format!("`{text}` is not a valid value here")).help(help));
         return None;
     };
     let span = subject.map_or(name.span.clone(), |word| word.span.clone());
@@ -179,7 +179,7 @@ pub(crate) fn unchecked(
             let ids: Vec<&str> = groups.iter().flat_map(|group| &group.resources).map(|r| r.id.as_str()).collect();
             report.push(
                 error("unknown-resource", span.clone(), format!("haresources has no resource `{name}`"))
-                    .help(format!("write it as there; it has: {}", ids.join(", ")))
+                    .help(format!("write it as in haresources, which has: {}", ids.join(", ")))
                     .nearest(name, ids.into_iter()),
             );
         }

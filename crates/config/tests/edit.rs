@@ -38,7 +38,7 @@ fn what_does_not_fit_the_media_is_refused() {
     assert!(error(add("d", &[("eth1", "192.0.2.4"), ("eth0", "192.0.2.4")]), OLD).contains("no `ucast eth1` line"));
     assert!(error(add("d", &[]), "bcast eth0\n").contains("no `node` line"));
     for name in ["", "d e", "d\nauth", "d#", "d,e"] {
-        assert!(error(add(name, &[("eth0", "192.0.2.4")]), OLD).contains("is no name"), "{name}");
+        assert!(error(add(name, &[("eth0", "192.0.2.4")]), OLD).contains("is not a valid node name"), "{name}");
     }
 }
 

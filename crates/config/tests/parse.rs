@@ -270,11 +270,11 @@ fn a_reload_refuses_only_what_is_part_of_who_the_cluster_is() {
         let refusals = reload_refusals(&old, &new);
         assert!(refusals.len() == 1 && refusals[0].contains(words) && refusals[0].contains("restart"), "{refusals:?}");
     }
-    for (new, words) in [(alone, "a pair is not made smaller"), (turned, "alpha, beta")] {
+    for (new, words) in [(alone, "from a running two-node cluster"), (turned, "alpha, beta")] {
         let refusal = hearth_config::list_refusal(&old.cluster.nodes, &new.cluster.nodes);
         assert!(refusal.as_ref().is_some_and(|it| it.contains(words)), "{refusal:?}");
     }
-    for (new, words) in [(renamed, "cluster's name"), (moved, "this machine's name")] {
+    for (new, words) in [(renamed, "cluster name"), (moved, "this node's name")] {
         let refusals = reload_refusals(&old, &new);
         assert!(refusals.len() == 1 && refusals[0].contains(words), "{refusals:?}");
     }
@@ -307,8 +307,8 @@ fn a_pair_is_reached_only_from_three_nodes_and_never_shrinks() {
     for (old, new, words) in [
         ("alpha b c", "alpha b", None),
         ("alpha b c d", "alpha c", Some("one node at a time")),
-        ("alpha b", "alpha c", Some("a pair is not made smaller")),
-        ("alpha b c", "b alpha c d", Some("keep it over all `node` and `witness` lines: alpha, b, c")),
+        ("alpha b", "alpha c", Some("from a running two-node cluster")),
+        ("alpha b c", "b alpha c d", Some("keep this order across all `node` and `witness` lines: alpha, b, c")),
         ("alpha", "alpha b", None),
         ("alpha b", "alpha b c", None),
         ("alpha b c d", "alpha b d", None),

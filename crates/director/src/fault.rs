@@ -65,7 +65,7 @@ impl Fault {
     pub(crate) fn one_of(self, wrong: &str, names: &[&str]) -> Fault {
         match nearest(wrong, names.iter().copied()) {
             Some(name) => self.help(alloc::format!("did you mean `{name}`?")).fix(name),
-            None => self.help(alloc::format!("there are: {}", names.join(", "))),
+            None => self.help(alloc::format!("valid names: {}", names.join(", "))),
         }
     }
 }
@@ -84,8 +84,8 @@ impl Faults {
         if *count <= SHOWN {
             self.all.push(fault);
         } else if *count == SHOWN + 1 {
-            let title = "there are more complaints like the ones before";
-            self.all.push(Fault { title: title.into(), fix: None, ..fault }.help("mend those, and check again"));
+            let title = "there are more diagnostics like the previous ones";
+            self.all.push(Fault { title: title.into(), fix: None, ..fault }.help("fix those, and check again"));
         }
     }
 

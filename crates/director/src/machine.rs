@@ -284,7 +284,7 @@ impl Director {
             if health.release(now) {
                 is_other = true;
                 let place = SocketAddr::new(check.ip, check.port).to_string();
-                let text = format!("{place} gets connections again");
+                let text = format!("{place} is back in service");
                 out.push(Output::Tell(Event { name: "real-server-up", subject: place, text, is_bad: false }));
             }
         }
@@ -314,7 +314,7 @@ impl Director {
         }
         if let Some(expected) = self.there.as_ref().filter(|expected| self.role() == Role::Own && **expected != table) {
             let wrong = changes(&table, expected).len();
-            let text = format!("somebody else changed the table of virtual servers; {wrong} entries are put right");
+            let text = format!("another program changed the table of virtual servers; correcting {wrong} entries");
             out.push(Output::Tell(Event { name: "table-put-right", subject: String::new(), text, is_bad: true }));
         }
         self.there = Some(table);
@@ -408,13 +408,15 @@ impl Director {
 fn told(now: Timestamp, check: &Check, before: State, health: &Health) -> Option<Event> {
     let place = SocketAddr::new(check.ip, check.port);
     let (name, text, is_bad) = match (before, health.state) {
-        (_, State::Down) => ("real-server-down", format!("{place} is out: {}", health.reason), true),
+        (_, State::Down) => ("real-server-down", format!("{place} is out of service: {}", health.reason), true),
         (State::Down, State::Held) => {
             let span = health.held_for(now).as_secs() + 1;
-            let text = format!("{place} answers again; it went out too often, and stays out for {span} s more");
+            let text = format!(
+                "{place} is responding again, but has failed too often and stays out of service for another {span} s"
+            );
             ("real-server-held", text, true)
         }
-        (State::Down | State::Held, State::Up) => ("real-server-up", format!("{place} gets connections again"), false),
+        (State::Down | State::Held, State::Up) => ("real-server-up", format!("{place} is back in service"), false),
         _ => return None,
     };
     Some(Event { name, subject: place.to_string(), text, is_bad })
@@ -430,9 +432,9 @@ fn share(real: &RealServer, weight: u16) -> Share {
 fn turned(server: &VirtualServer, is_lost: bool) -> Vec<Output> {
     let service = server.service;
     let text = match (&server.fallback, is_lost) {
-        (_, false) => format!("{service} is answered by its real servers again"),
-        (Some(last), true) => format!("{service} HAS NO REAL SERVER LEFT: {} answers", last.address),
-        (None, true) => format!("{service} HAS NO REAL SERVER LEFT, and no fallback: nobody answers"),
+        (_, false) => format!("{service} is served by its real servers again"),
+        (Some(last), true) => format!("{service} HAS NO REAL SERVER LEFT: using the fallback server {}", last.address),
+        (None, true) => format!("{service} HAS NO REAL SERVER LEFT and no fallback, so the service is down"),
     };
     let name = if is_lost { "virtual-server-lost" } else { "virtual-server-back" };
     let event = Event { name, subject: service.to_string(), text, is_bad: is_lost };

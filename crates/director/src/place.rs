@@ -96,7 +96,8 @@ impl Places<'_> {
             }
             _ if text.parse::<IpAddr>().is_ok() => Some((word.clone(), None)),
             _ => {
-                let wrong = Fault::error("bad-address", word.span(), format!("`{text}` is no address with a port"));
+                let wrong =
+                    Fault::error("bad-address", word.span(), format!("`{text}` is not a valid address and port"));
                 let single = text.replacen("::", ":", 1);
                 self.faults.push(match single.matches(':').count() {
                     1 => wrong.label("two colons").help(format!("write: {single}")).fix(single),
@@ -115,18 +116,18 @@ impl Places<'_> {
             if ip.is_ipv6() == is_ipv6 {
                 return Some(ip);
             }
-            let wrong = Fault::error("mixed-families", span, format!("`{text}` is no {family} address"));
-            let label = "the virtual server is of the other family";
+            let wrong = Fault::error("mixed-families", span, format!("`{text}` is not an {family} address"));
+            let label = "the virtual server uses the other address family";
             self.faults.push(wrong.label(label).help("write a virtual server for each family"));
             return None;
         }
         if text.starts_with(|first: char| first.is_ascii_digit()) && text.matches('.').count() == 3 {
             let (shorter, is_sure) = without_zeros(text);
-            let wrong = Fault::error("bad-address", span, format!("`{text}` is no address"));
+            let wrong = Fault::error("bad-address", span, format!("`{text}` is not a valid address"));
             match shorter.parse::<Ipv4Addr>() {
                 Ok(ip) if is_sure && !is_ipv6 => return Some(ip.into()),
                 Ok(_) => {
-                    let label = "a number that begins with 0 is octal to some programs";
+                    let label = "some programs read a number with a leading zero as octal";
                     self.faults.push(wrong.label(label).help(format!("write: {shorter}")).fix(shorter));
                 }
                 Err(_) => {
@@ -140,7 +141,7 @@ impl Places<'_> {
             Ok(Some(ip)) => Some(*ip),
             other => {
                 let why = other.err().map_or(format!("it has no {family} address"), Clone::clone);
-                let wrong = Fault::error("unresolvable", span, format!("`{text}` is not known here: {why}"));
+                let wrong = Fault::error("unresolvable", span, format!("`{text}` cannot be resolved: {why}"));
                 self.faults.push(wrong.help("write its address; a director must not need a name server to start"));
                 None
             }
@@ -153,7 +154,7 @@ impl Places<'_> {
         if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
             let port = text.parse().ok();
             if port.is_none() {
-                let wrong = Fault::error("bad-port", span, format!("`{text}` is no port"));
+                let wrong = Fault::error("bad-port", span, format!("`{text}` is not a valid port"));
                 self.faults.push(wrong.help("ports are 0 to 65535"));
             }
             return port;
@@ -162,7 +163,8 @@ impl Places<'_> {
         let found = known.or_else(|| by_name(&self.machine.text("/etc/services").ok()?, text));
         if found.is_none() {
             let names: Vec<&str> = PORTS.iter().map(|(name, _)| *name).collect();
-            let wrong = Fault::error("bad-port", span, format!("`{text}` is no port, and no name of one"));
+            let wrong =
+                Fault::error("bad-port", span, format!("`{text}` is neither a port number nor a known service name"));
             self.faults.push(wrong.one_of(text, &names).help("write its number"));
         }
         found
@@ -171,7 +173,7 @@ impl Places<'_> {
     /// `A->B`: every address from one to the other.
     pub(crate) fn range(&mut self, span: Range<usize>, from: IpAddr, to: IpAddr) -> Vec<IpAddr> {
         let (IpAddr::V4(from), IpAddr::V4(to)) = (from, to) else {
-            let wrong = Fault::error("bad-range", span, "ranges are of IPv4 addresses only");
+            let wrong = Fault::error("bad-range", span, "ranges are supported only for IPv4 addresses");
             self.faults.push(wrong.help("write a line for each real server"));
             return Vec::new();
         };

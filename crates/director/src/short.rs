@@ -51,14 +51,13 @@ pub fn parse(text: &str, machine: &dyn Environment) -> Parsed {
         start += line.len();
         let Some((first, rest)) = words.split_first() else { continue };
         if !first.is("serve") {
-            let wrong =
-                Fault::error("unknown-directive", first.span(), format!("`{}` begins no line here", first.text));
+            let wrong = Fault::error("unknown-directive", first.span(), format!("unknown directive `{}`", first.text));
             places.faults.push(wrong.help("write: serve 192.0.2.50:80 dr 192.0.2.11 192.0.2.12"));
             continue;
         }
         let Some(server) = serve(first, rest, &mut places) else { continue };
         if !seen.insert(server.service) {
-            let title = format!("the virtual server {} stands twice", server.service);
+            let title = format!("the virtual server {} is defined twice", server.service);
             places
                 .faults
                 .push(Fault::error("virtual-twice", first.span(), title).help("write its servers into one line"));
@@ -106,7 +105,7 @@ fn serve(first: &Word<'_>, words: &[Word<'_>], places: &mut Places<'_>) -> Optio
     let service = service(place, places)?;
     let Some((_, method)) = METHODS.iter().find(|(name, _)| method_word.is(name)) else {
         let names: Vec<&str> = METHODS.iter().map(|(name, _)| *name).collect();
-        let title = format!("`{}` is no way to forward packets", method_word.text);
+        let title = format!("`{}` is not a forwarding method", method_word.text);
         places.faults.push(Fault::error("bad-method", method_word.span(), title).one_of(method_word.text, &names));
         return None;
     };
@@ -130,15 +129,15 @@ fn serve(first: &Word<'_>, words: &[Word<'_>], places: &mut Places<'_>) -> Optio
     for name in names {
         let Some((address, weight)) = real(name, service, *method, places) else { continue };
         if server.servers.iter().any(|known| known.address == address) {
-            let wrong = Fault::error("real-twice", name.span(), format!("the real server {address} stands twice"));
-            places.faults.push(wrong.help("write it once, with a larger share: 192.0.2.11*2"));
+            let wrong = Fault::error("real-twice", name.span(), format!("the real server {address} is listed twice"));
+            places.faults.push(wrong.help("write it once, with a higher weight: 192.0.2.11*2"));
         }
         let weight = if agent.is_some() { weight.saturating_mul(WHOLE) } else { weight };
         server.servers.push(RealServer { agent: agent.clone(), ..behind(address, *method, weight, question.clone()) });
     }
     if names.is_empty() {
         let wrong = Fault::error("no-real", place.span(), format!("{service} has no real server"));
-        places.faults.push(wrong.help("write their addresses behind the method"));
+        places.faults.push(wrong.help("write the addresses of the real servers after the method"));
     }
     Some(server)
 }
@@ -170,7 +169,7 @@ fn real(word: &Word<'_>, service: Service, method: Method, places: &mut Places<'
     let (place, weight) = match word.text.split_once('*') {
         Some((place, weight)) => {
             let Ok(weight) = weight.parse() else {
-                let wrong = Fault::error("bad-weight", word.span(), format!("`{weight}` is no weight"));
+                let wrong = Fault::error("bad-weight", word.span(), format!("`{weight}` is not a valid weight"));
                 places.faults.push(wrong.help("weights are 0 to 65535"));
                 return None;
             };
@@ -183,7 +182,7 @@ fn real(word: &Word<'_>, service: Service, method: Method, places: &mut Places<'
     let port = port.map_or(Some(service.port()), |port| places.port(&port))?;
     if !method.maps_ports() && port != service.port() {
         let wrong = Fault::error("port-ignored", word.span(), format!("`{method}` cannot change ports"));
-        places.faults.push(wrong.help(format!("let it listen at port {}, or write nat", service.port())));
+        places.faults.push(wrong.help(format!("make the server listen on port {}, or write nat", service.port())));
         return None;
     }
     Some((SocketAddr::new(ip, port), weight))
@@ -224,7 +223,11 @@ fn options(
             ("agent", [value]) => agent = places.port(value).filter(|port| *port > 0).map(Agent::Port),
             ("check", [kind, values @ ..]) => question = check(kind, values, server.service, places),
             _ => {
-                let wrong = Fault::error("bad-value", name.span(), format!("`{}` is not understood", name.text));
+                let wrong = Fault::error(
+                    "bad-value",
+                    name.span(),
+                    format!("`{}` is not a valid option, or has the wrong number of values", name.text),
+                );
                 let help = "write: scheduler rr, persistent 300, fallback 127.0.0.1, check http /health \"ok\"";
                 places.faults.push(wrong.help(help));
             }
@@ -258,7 +261,7 @@ fn check(kind: &Word<'_>, values: &[Word<'_>], service: Service, places: &mut Pl
         other => {
             let plain = ["connect", "ping", "tls", "http", "https", "dns", "program"];
             let names: Vec<&str> = plain.into_iter().chain(GREETINGS.iter().map(|(name, _)| *name)).collect();
-            let wrong = Fault::error("unknown-check", kind.span(), format!("`{other}` is no check"));
+            let wrong = Fault::error("unknown-check", kind.span(), format!("unknown check type `{other}`"));
             places.faults.push(wrong.one_of(other, &names));
             return None;
         }

@@ -150,7 +150,7 @@ fn each_mistake_is_named_with_its_place_and_its_way_out() {
         (&format!("virtual=192.0.2.1:0{real}"), "port-0", 1, "persistent=300"),
         (&format!("virtual=192.0.2.1:80{real}\n scheduler=roundrobin"), "unknown-scheduler", 3, "write: rr"),
         (&format!("virtual=192.0.2.1:80{real}\n service=htttp"), "unknown-service", 3, "`http`"),
-        (&format!("virtual=192.0.2.1:80{real}\n protocol=fwm"), "bad-protocol", 3, "there are: tcp, udp"),
+        (&format!("virtual=192.0.2.1:80{real}\n protocol=fwm"), "bad-protocol", 3, "valid names: tcp, udp"),
         (&format!("virtual=7{real}\n protocol=tcp"), "bad-protocol", 3, "protocol=fwm"),
         (&format!("virtual=192.0.2.1:80{real}\n checktype=conect"), "unknown-check", 3, "`connect`"),
         (&format!("virtual=192.0.2.1:80{real}\nvirtual=192.0.2.1:80{real}"), "virtual-twice", 3, "one section"),
@@ -233,7 +233,7 @@ fn checks_go_where_those_of_the_original_go() {
         format!("{} gets packets, port {} {}", real.address, real.check.port, real.check.question)
     };
     assert_eq!(told(0), "192.0.2.2:80 gets packets, port 8080 answers http /");
-    assert_eq!(told(1), "192.0.2.2:9312 gets packets, port 9312 takes a connection");
+    assert_eq!(told(1), "192.0.2.2:9312 gets packets, port 9312 accepts a connection");
     assert_eq!(told(2), "192.0.2.2:8080 gets packets, port 8080 answers http /");
     let command = |program: &str, words: &[&str]| Question::Command {
         program: program.into(),

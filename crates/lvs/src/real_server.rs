@@ -10,13 +10,13 @@ use std::net::IpAddr;
 
 /// What keeps a real server from answering for an address that it has on lo: of all interfaces, not of lo alone.
 const SILENT: &[(&str, &str, &str)] = &[
-    ("net/ipv4/conf/all/arp_ignore", "1", "answers ARP only for addresses of the asked interface"),
-    ("net/ipv4/conf/all/arp_announce", "2", "asks ARP by an address of the interface"),
+    ("net/ipv4/conf/all/arp_ignore", "1", "answers ARP only for addresses of the receiving interface"),
+    ("net/ipv4/conf/all/arp_announce", "2", "sends ARP requests from an address of the outgoing interface"),
 ];
 /// What a tunnel needs besides: its packets come from where no route leads.
 const TUNNEL: &[(&str, &str, &str)] = &[
-    ("net/ipv4/conf/all/rp_filter", "0", "takes packets out of the tunnel"),
-    ("net/ipv4/conf/tunl0/rp_filter", "0", "takes packets out of the tunnel"),
+    ("net/ipv4/conf/all/rp_filter", "0", "accepts packets from the tunnel"),
+    ("net/ipv4/conf/tunl0/rp_filter", "0", "accepts packets from the tunnel"),
 ];
 const TUNNEL_LINK: &str = "tunl0";
 
@@ -67,10 +67,10 @@ pub fn wrong(addresses: &[IpAddr], tunnel: bool) -> io::Result<Vec<String>> {
         if let Some((_, link)) = snapshot.holders(*ip).find(by_hand) {
             let name = &link.name;
             wrong.push(format!(
-                "{ip} IS ON {name}: this machine answers for it on the wire; ip address del {ip} dev {name}"
+                "{ip} IS ON {name}, so this host answers for it on the network; run: ip address del {ip} dev {name}"
             ));
         } else if !snapshot.holders(*ip).any(|(_, link)| link.is_loopback()) {
-            wrong.push(format!("{ip} is not on lo: packets for it are dropped; hearth realserver start {ip}"));
+            wrong.push(format!("{ip} is not on lo, so packets for it are dropped; run: hearth realserver start {ip}"));
         }
     }
     let needed = SILENT.iter().chain(if tunnel { TUNNEL } else { &[] });
@@ -91,7 +91,9 @@ fn up(name: &str) -> io::Result<()> {
     // The module makes its own interface.
     let _ = std::process::Command::new("modprobe").args(["-q", "ipip"]).status();
     let snapshot = Snapshot::read()?;
-    let link = snapshot.link(name).ok_or_else(|| io::Error::other(format!("there is no {name}: modprobe ipip")))?;
+    let link = snapshot
+        .link(name)
+        .ok_or_else(|| io::Error::other(format!("there is no interface {name}; run: modprobe ipip")))?;
     let mut header = vec![0; 16];
     header[4..8].copy_from_slice(&link.index.to_ne_bytes());
     for at in [8, 12] {
@@ -103,7 +105,7 @@ fn up(name: &str) -> io::Result<()> {
 /// Adds one address to lo, or takes it away.
 fn change(ip: IpAddr, add: bool) -> io::Result<()> {
     let snapshot = Snapshot::read()?;
-    let lo = snapshot.link("lo").ok_or_else(|| io::Error::other("this machine has no lo"))?;
+    let lo = snapshot.link("lo").ok_or_else(|| io::Error::other("this host has no loopback interface (lo)"))?;
     let (family, length, bytes) = match ip {
         IpAddr::V4(ip) => (libc::AF_INET, 32, ip.octets().to_vec()),
         IpAddr::V6(ip) => (libc::AF_INET6, 128, ip.octets().to_vec()),

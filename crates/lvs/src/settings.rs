@@ -9,18 +9,18 @@ use std::path::Path;
 
 /// The kernel settings that a director needs, each with its value and reason.
 pub const NEEDED: &[(&str, &str, &str)] = &[
-    ("net/ipv4/vs/expire_nodest_conn", "1", "connections to a server that is gone end at once"),
-    ("net/ipv4/vs/expire_quiescent_template", "1", "persistent clients leave a server that is out"),
-    ("net/ipv4/vs/backup_only", "0", "a director that also listens for connections goes on forwarding"),
-    ("net/ipv4/vs/sync_threshold", "2 10", "the other director knows a connection before its third packet"),
+    ("net/ipv4/vs/expire_nodest_conn", "1", "connections to a removed server are closed at once"),
+    ("net/ipv4/vs/expire_quiescent_template", "1", "persistent clients leave a server that is out of service"),
+    ("net/ipv4/vs/backup_only", "0", "a director keeps forwarding while it receives connection updates"),
+    ("net/ipv4/vs/sync_threshold", "2 10", "the other director learns of a connection before its third packet"),
 ];
 
 /// FULLNAT needs to know both sides of a connection, also on the machine that only hears of it.
-pub const TRACKING: (&str, &str, &str) = ("net/ipv4/vs/conntrack", "1", "FULLNAT translates clients, too");
+pub const TRACKING: (&str, &str, &str) = ("net/ipv4/vs/conntrack", "1", "FULLNAT also translates client addresses");
 /// Whoever translates packets must also pass them on.
-pub const FORWARD: (&str, &str, &str) = ("net/ipv4/ip_forward", "1", "NAT passes packets on");
+pub const FORWARD: (&str, &str, &str) = ("net/ipv4/ip_forward", "1", "NAT needs packet forwarding");
 /// The same for IPv6.
-pub const FORWARD6: (&str, &str, &str) = ("net/ipv6/conf/all/forwarding", "1", "NAT passes packets on");
+pub const FORWARD6: (&str, &str, &str) = ("net/ipv6/conf/all/forwarding", "1", "NAT needs packet forwarding");
 
 /// The origin of a route that was learned from a router advertisement (linux/rtnetlink.h).
 const RTPROT_RA: u8 = 9;

@@ -124,7 +124,7 @@ impl AddressAgent {
             return Ok(());
         }
         onlink::add(&self.netlink, &Address::new(held.index, ip, held.prefix), source)
-            .map_err(|error| format!("no route to the neighbours of {ip}/{} can be made: {error}", held.prefix))
+            .map_err(|error| format!("cannot add a route to the network of {ip}/{}: {error}", held.prefix))
     }
 
     /// Returns true if this node holds an address that clients reach by an announced route, such as one on loopback.
@@ -136,7 +136,7 @@ impl AddressAgent {
         let holders = || snapshot.holders(spec.ip).filter(|(address, _)| self.is_ours(address));
         let Some((address, link)) = holders().find(|(address, _)| home.is_none_or(|home| home == address.index)) else {
             return match holders().next() {
-                Some((_, link)) => Err(format!("{} is on {}, where it does not belong", spec.ip, link.name)),
+                Some((_, link)) => Err(format!("{} is on the wrong interface, {}", spec.ip, link.name)),
                 None => Ok(false),
             };
         };
@@ -144,7 +144,7 @@ impl AddressAgent {
             return Err(format!("{} is on {}, which is down", spec.ip, link.name));
         }
         if address.flags & libc::IFA_F_DADFAILED != 0 {
-            return Err(format!("another machine on the wire of {} has {} (duplicate address)", link.name, spec.ip));
+            return Err(format!("another host on the network of {} has {} (duplicate address)", link.name, spec.ip));
         }
         Ok(true)
     }
@@ -162,14 +162,14 @@ impl AddressAgent {
         if let Some((address, holder)) = self.find_foreign(spec, &snapshot) {
             let (ip, prefix, name) = (spec.ip, address.prefix, &holder.name);
             return Err(format!(
-                "{ip} is an address of this machine already, on {name}, and hearthd did not put it there: it is left alone. Take it \
-                 out of haresources, or, if nothing else needs it, run `ip addr del {ip}/{prefix} dev {name}`"
+                "{ip} is already configured on {name}, but not by hearthd, so it is left alone. Remove it from \
+                 haresources, or, if nothing else needs it, run `ip addr del {ip}/{prefix} dev {name}`"
             ));
         }
         let (link, prefix) = snapshot.home(spec)?;
         if !link.is_up() {
             return Err(format!(
-                "{} is down, so {} cannot be served: ip link set {} up",
+                "{} is down, so {} cannot be served; run: ip link set {} up",
                 link.name, spec.ip, link.name
             ));
         }
@@ -223,7 +223,7 @@ impl AddressAgent {
         for (address, link) in ours {
             was_here = true;
             promote_secondaries(link, ip)?;
-            self.delete(address).map_err(|error| format!("{ip} cannot be taken off {}: {error}", link.name))?;
+            self.delete(address).map_err(|error| format!("{ip} cannot be removed from {}: {error}", link.name))?;
         }
         self.added().remove(&ip);
         self.adopted().remove(&ip);
@@ -327,7 +327,10 @@ fn not_too_late(ip: IpAddr, not_after: Option<Timestamp>) -> Result<(), String> 
     let now = clock_gettime(ClockId::CLOCK_BOOTTIME).map_err(|error| format!("the clock cannot be read: {error}"))?;
     let now = Timestamp(now.tv_sec() as u64 * 1_000_000_000 + now.tv_nsec() as u64);
     if now >= limit {
-        return Err(format!("the right to serve {ip} ended {} ms ago: nothing was done", now.since(limit).as_millis()));
+        return Err(format!(
+            "the lease for {ip} expired {} ms ago, so nothing was changed",
+            now.since(limit).as_millis()
+        ));
     }
     Ok(())
 }
@@ -354,7 +357,7 @@ fn label(spec: &AddressSpec, link: &Link) -> Result<Option<String>, String> {
     let Some(label) = spec.label.as_ref().filter(|_| spec.ip.is_ipv4()) else { return Ok(None) };
     let label = format!("{}:{label}", link.name);
     if label.len() >= LABEL {
-        return Err(format!("the label {label} is longer than the {} characters that the kernel takes", LABEL - 1));
+        return Err(format!("the label {label} exceeds the kernel's limit of {} characters", LABEL - 1));
     }
     Ok(Some(label))
 }

@@ -54,7 +54,7 @@ impl Announcer {
             match self.socket.send_to(&frame, &packet::exit(link.index, protocol)) {
                 Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => {
                     return Err(io::Error::other(format!(
-                        "the announcement of {ip} was dropped on {interface}: the gate does not let it answer now"
+                        "the announcement of {ip} was dropped on {interface}: the address gate is closed"
                     )));
                 }
                 other => other?,

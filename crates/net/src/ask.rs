@@ -360,19 +360,19 @@ impl<K: Clone + Ord> Inquiry<K> {
         let Some(name) = &question.interface else { return Ok(false) };
         let (ip, link) = (question.ip, snapshot.link(name).ok_or_else(|| format!("there is no interface {name}"))?);
         if !link.is_up() || snapshot.carrier(name) == Carrier::Down {
-            return Err(format!("{name} has no carrier, so nobody can be asked for {ip} there"));
+            return Err(format!("no link on {name}, so it cannot be probed for {ip}"));
         }
         if !link.has_neighbours() {
             return Ok(true);
         }
         let hardware = link.mac().ok_or_else(|| {
-            format!("{name} is not Ethernet, so nobody can be asked for {ip} there (wire_check no takes it unasked)")
+            format!("{name} is not Ethernet, so it cannot be probed for {ip} (`wire_check no` skips the probe)")
         })?;
         let nobody = if ip.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
         let sender = if question.is_open { speaker(snapshot, link, ip) } else { Some(nobody) };
-        let sender = sender.ok_or_else(|| format!("{name} has no address of its own to ask for {ip}"))?;
+        let sender = sender.ok_or_else(|| format!("{name} has no address of its own from which to probe for {ip}"))?;
         let place = (link.index, if ip.is_ipv4() { ARP } else { IPV6 });
-        let failed = |error: io::Error| format!("{ip} cannot be asked for on {name}: {error}");
+        let failed = |error: io::Error| format!("cannot probe for {ip} on {name}: {error}");
         if let Entry::Vacant(free) = self.listeners.entry(place) {
             free.insert(packet::answer_listener(place).map_err(failed)?);
         }
@@ -393,7 +393,7 @@ impl<K: Clone + Ord> Inquiry<K> {
     }
 
     fn ping(&mut self, ip: IpAddr) -> Result<bool, String> {
-        let failed = |error: io::Error| format!("{ip} cannot be asked by ICMP: {error}");
+        let failed = |error: io::Error| format!("cannot ping {ip}: {error}");
         let pinger = match self.pinger.take() {
             Some(pinger) => pinger,
             None => Pinger::new().map_err(failed)?,

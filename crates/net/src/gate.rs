@@ -28,8 +28,9 @@ const OPEN: rules::InFamily = |family| family.open;
 pub enum GateError {
     /// The kernel cannot do it; addresses then rest on their kernel lifetime alone (R-LEASE-11).
     #[error(
-        "this kernel cannot hold the gate for addresses (it refused {what}: {error}); a frozen node then stops answering \
-             only when the lifetime of its addresses ends. Linux 5.16 or later with nf_tables and its netdev chains has it"
+        "this kernel does not support the address gate (it refused {what}: {error}), so a frozen node keeps answering \
+         until the lifetime of its virtual IPs expires. The gate needs Linux 5.16 or later with nf_tables and \
+         netdev chains"
     )]
     Unsupported {
         /// What was refused.
@@ -41,7 +42,7 @@ pub enum GateError {
     #[error("another process holds the nftables table netdev {TABLE}: is a second hearthd running here?")]
     Owned,
     /// A change was refused; what stood before still stands.
-    #[error("the kernel refused {what} of the gate: {error}")]
+    #[error("cannot configure the address gate: the kernel refused {what}: {error}")]
     Refused {
         /// What was refused.
         what: String,
@@ -49,7 +50,7 @@ pub enum GateError {
         error: io::Error,
     },
     /// A socket failed.
-    #[error("the gate cannot be reached: {0} (it needs CAP_NET_ADMIN and CAP_NET_RAW)")]
+    #[error("cannot access the address gate: {0} (hearthd needs CAP_NET_ADMIN and CAP_NET_RAW)")]
     Socket(#[from] io::Error),
 }
 
@@ -149,8 +150,8 @@ impl Gate {
         report.notes = self.interfaces.iter().filter_map(|interface| quiet_arp(interface).err()).collect();
         if !self.is_owned() {
             report.notes.push(
-                "this kernel does not protect the gate from `nft flush ruleset` (Linux 6.9 or later does): it is watched \
-                 and put back"
+                "this kernel does not protect the address gate from `nft flush ruleset` (Linux 6.9 or later does); \
+                 hearthd monitors the gate and restores it"
                     .into(),
             );
         }
@@ -235,7 +236,7 @@ impl Gate {
     pub fn seen_whole(&mut self) -> Result<(), String> {
         let touched = self.touched();
         let Some(built) = &self.built else {
-            return Err("the gate does not stand: it was not made, or the kernel refused it".into());
+            return Err("the address gate is not installed: it was never created, or the kernel refused it".into());
         };
         if !touched {
             return Ok(());
@@ -243,11 +244,14 @@ impl Gate {
         match self.read() {
             Ok(found) if found == *built => return Ok(()),
             Ok(_) => {}
-            Err(error) => return Err(format!("the gate cannot be read: {error}")),
+            Err(error) => return Err(format!("the address gate cannot be read: {error}")),
         }
         match self.build() {
-            Ok(()) => Err("another program changed or removed the gate's nftables table; it is put back".into()),
-            Err(error) => Err(format!("the gate is not whole and cannot be put back: {error}")),
+            Ok(()) => {
+                Err("another program changed or removed the nftables table of the address gate; it has been restored"
+                    .into())
+            }
+            Err(error) => Err(format!("the address gate is damaged and cannot be restored: {error}")),
         }
     }
 
@@ -399,7 +403,7 @@ impl AsFd for Gate {
 }
 
 fn absent() -> io::Error {
-    io::Error::other("nothing took the mark: the gate's table is not there")
+    io::Error::other("the address gate cannot be renewed: its nftables table is missing")
 }
 
 /// Builds a gate on lo and removes it in the same transaction.
@@ -441,8 +445,8 @@ fn quiet_arp(interface: &str) -> Result<(), String> {
     }
     std::fs::write(&path, "1").map_err(|error| {
         format!(
-            "net.ipv4.conf.{interface}.arp_ignore cannot be set to 1 ({error}): a second interface on the same wire may \
-             answer ARP for an address that must be silent"
+            "net.ipv4.conf.{interface}.arp_ignore cannot be set to 1 ({error}): a second interface on the same \
+             network may answer ARP for a virtual IP that must be silent"
         )
     })
 }
@@ -466,19 +470,19 @@ mod tests {
         let mut gate = Gate::open_as(lease, 0).unwrap();
         assert!(!gate.is_owned());
         let report = gate.guard(&[ip], &[]).unwrap();
-        assert!(report.notes[0].contains("is watched"), "{report:?}");
+        assert!(report.notes[0].contains("monitors the gate"), "{report:?}");
         assert_eq!(gate.seen_whole(), Ok(()));
         run("nft flush ruleset");
         assert!(gate.tick(&served, &|| lease).is_err());
         assert!(gate.shut(&[ip]).is_err());
         let told = gate.seen_whole().unwrap_err();
-        assert!(told.contains("put back"), "{told}");
+        assert!(told.contains("restored"), "{told}");
         assert_eq!(gate.tick(&served, &|| lease).unwrap(), Ticked::For(lease * 15 / 16));
         assert_eq!(gate.seen_whole(), Ok(()));
         run("nft delete chain netdev hearth tick");
-        assert!(gate.seen_whole().unwrap_err().contains("put back"));
+        assert!(gate.seen_whole().unwrap_err().contains("restored"));
         run("nft add element netdev hearth leased4 { 10.77.0.51 }");
-        assert!(gate.seen_whole().unwrap_err().contains("put back"));
+        assert!(gate.seen_whole().unwrap_err().contains("restored"));
         run("nft add table ip other");
         assert_eq!(gate.seen_whole(), Ok(()));
 

@@ -295,7 +295,7 @@ impl Snapshot {
             known.ip != spec.ip && known.prefix < widest && !is_link_local(known.ip) && contains(known, spec.ip)
         });
         if let Some(name) = &spec.interface {
-            let link = self.link(name).ok_or_else(|| format!("this machine has no interface {name}"))?;
+            let link = self.link(name).ok_or_else(|| format!("this node has no interface {name}"))?;
             let inside = networks.filter(|known| known.index == link.index).map(|known| known.prefix).max();
             let prefix = spec.prefix.or(inside).ok_or_else(|| {
                 format!("no network of {name} contains {}: write the prefix, as in {}/24/{name}", spec.ip, spec.ip)
@@ -308,7 +308,7 @@ impl Snapshot {
             .map(|(known, link)| (link, spec.prefix.unwrap_or(known.prefix)))
             .ok_or_else(|| {
                 format!(
-                    "no interface here has a network that contains {}: name the interface behind the prefix",
+                    "no interface on this node is in a network that contains {}: name the interface after the prefix",
                     spec.ip
                 )
             })

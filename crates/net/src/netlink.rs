@@ -224,7 +224,7 @@ impl Netlink {
     pub fn send(&self, request: &[u8]) -> io::Result<()> {
         let sent = send(self.fd.as_raw_fd(), request, MsgFlags::empty())?;
         if sent != request.len() {
-            return Err(io::Error::other("the kernel took only a part of a netlink request"));
+            return Err(io::Error::other("the kernel accepted only part of a netlink request"));
         }
         Ok(())
     }

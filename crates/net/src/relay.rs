@@ -194,7 +194,7 @@ impl Desk {
         if !leaving.is_empty() {
             match self.give_up(leaving) {
                 Ok(ips) => self.programs.let_answer(&ips),
-                Err(error) => tracing::debug!("requests for addresses that move are not passed on: {error}"),
+                Err(error) => tracing::debug!("requests for moving virtual IPs will not be relayed: {error}"),
             }
         }
         for done in told {
@@ -254,7 +254,9 @@ impl Desk {
         batch.delete_table();
         match commit(&self.netlink, batch) {
             Ok(()) => self.interfaces.clear(),
-            Err(error) => tracing::warn!("`nft delete table netdev {TABLE}` is to be done by hand: {error}"),
+            Err(error) => tracing::warn!(
+                "cannot remove an nftables table; run `nft delete table netdev {TABLE}` by hand: {error}"
+            ),
         }
     }
 

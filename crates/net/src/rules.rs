@@ -315,11 +315,11 @@ impl Batch {
                 rule.protocol(family.protocol).shut(shut, family, NETWORK, family.source).sent_here().drop();
             });
         }
-        self.rule("in", "ARP questions", |rule| {
+        self.rule("in", "ARP requests", |rule| {
             let rule = rule.protocol(0x0806).shut(shut, V4, NETWORK, 24);
             rule.load(NETWORK, 14, 4).lookup(V4.leased, true).drop();
         });
-        self.rule("out", "ARP answers", |rule| {
+        self.rule("out", "ARP replies", |rule| {
             rule.protocol(0x0806).shut(shut, V4, NETWORK, 14).drop();
         });
         self.rule("in", "neighbour solicitations", |rule| {

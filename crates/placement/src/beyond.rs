@@ -70,8 +70,8 @@ impl Model {
             if !is_alone && unit.meta_of(member, &self.defaults).migrates == Some(true) {
                 found.push(Beyond {
                     at: member.id.at.clone(),
-                    title: format!("`{}` is moved by stop and start, not live", member.id.text),
-                    help: "only what an OCF agent runs, alone and not in a group or clone, moves while it runs",
+                    title: format!("`{}` will be moved by stop and start, not by live migration", member.id.text),
+                    help: "live migration works only for an OCF primitive that is not in a group or clone",
                     is_refused: false,
                 });
             }

@@ -30,9 +30,10 @@ pub fn assume(model: &mut Model, text: &str) -> Assumed {
         let agent = Agent { class: "stonith".into(), provider: String::new(), name: "fence_dummy".into() };
         let device = Primitive { id: name("assumed-fencing"), agent, meta: Meta::default(), ..Primitive::default() };
         model.units.push(Unit { clone: None, group: None, members: [device].into() });
-        assumed.said.push("a fence device, for it has on-fail=fence".to_string());
+        assumed.said.push("a fence device, because the file uses on-fail=fence".to_string());
     } else if !has_device && model.properties.fencing != Some(false) {
-        let text = "stonith-enabled=false, for it has no device: else Pacemaker starts nothing";
+        let text =
+            "stonith-enabled=false, because the file has no fence device and Pacemaker would otherwise start nothing";
         assumed.said.push(text.to_string());
     }
     assumed

@@ -121,8 +121,8 @@ impl Report {
     pub(crate) fn finish(mut self) -> Vec<Complaint> {
         for (code, (count, more)) in self.kinds {
             let Some(mut last) = more else { continue };
-            last.title = format!("{} more complaints like those before it (`{code}`)", count - SHOWN);
-            last.help = "mend those that are shown, and try again".to_string();
+            last.title = format!("{} more diagnostics like the previous ones (`{code}`)", count - SHOWN);
+            last.help = "fix those that are shown, and try again".to_string();
             self.all.push(last);
         }
         self.all.sort_by_key(|complaint| (complaint.at.start, core::cmp::Reverse(complaint.level)));

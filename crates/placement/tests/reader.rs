@@ -173,25 +173,25 @@ fn what_is_wrong_is_said_with_its_place() {
     let wanted = [
         "1:46 unknown option `timout`; did you mean `timeout`?",
         "2:25 `target-role=Strated` is invalid: expected Started, Stopped, Promoted or Unpromoted",
-        "3:11 there is a `www` already, in line 1",
+        "3:11 `www` is already defined on line 1",
         "4:13 there is no resource `wwv`; did you mean `www`?",
         "5:14 a score is missing",
         "6:12 there is no resource `dbb`; did you mean `db`?",
         "7:15 a score is missing before `n1`",
-        "8:9 `Mandatry` is no kind of order",
+        "8:9 `Mandatry` is not a valid kind of order",
         "9:1 unknown crm keyword `primitve`; did you mean `primitive`?",
         "10:19 `--group` is an option of pcs, not crm syntax",
-        "11:26 these quotes have no end: \"",
-        "12:1 tickets are not in Hearth: it runs one cluster, not several sites",
-        "13:26 rules on date and time are not in Hearth",
-        "14:19 this ( has no end",
+        "11:26 this quote is not closed: \"",
+        "12:1 tickets are not supported: Hearth manages one cluster, not several sites",
+        "13:26 date and time rules are not supported",
+        "14:19 this ( is not closed",
         "15:10 there is no property `stonith-enabld`; did you mean `stonith-enabled`?",
     ];
     assert_eq!(refusals(text), wanted);
     let xml = "<cib><configuration><resources><primitive id=\"a\" class=\"ocf\" provider=\"heartbeat\" type=\"Dummy\"/>\
         </resources><constraints><rsc_location id=\"l\" rsc=\"a\"><rule id=\"r\" score=\"5\">\n<date_expression id=\"d\" \
         operation=\"gt\" start=\"2026-01-01\"/></rule></rsc_location></constraints></configuration></cib>";
-    assert_eq!(refusals(xml), ["2:1 rules on date and time are not in Hearth"]);
+    assert_eq!(refusals(xml), ["2:1 date and time rules are not supported"]);
 }
 
 #[test]
@@ -238,13 +238,13 @@ fn a_bundle_is_refused_and_the_rest_is_checked() {
     let crm = "primitive web apache\nprimitive ip IPaddr2 params ip=192.0.2.9\nbundle box docker image=web:1 \\\n\
         \x20   network port-mapping id=p port=80 primitive web\ncolocation c inf: ip box\norder o box ip\nlocation l web 5: n1\n\
         location m ipp 5: n1\n";
-    assert_eq!(refusals(crm), ["3:1 `bundle` is not in Hearth", "8:12 there is no resource `ipp`; did you mean `ip`?"]);
+    assert_eq!(refusals(crm), ["3:1 `bundle` is not supported", "8:12 there is no resource `ipp`; did you mean `ip`?"]);
     assert_eq!(placed(crm), "ip: node1 Started");
     let xml = "<cib><configuration><resources>\n<bundle id='box'><docker image='web:1'/><primitive id='web' class='ocf' \
         provider='heartbeat' type='apache'/></bundle><primitive id='ip' class='ocf' provider='heartbeat' type='IPaddr2'/>\
         </resources><constraints><rsc_colocation id='c' score='INFINITY' rsc='ip' with-rsc='box'/></constraints>\
         </configuration></cib>";
-    assert_eq!(refusals(xml), ["2:1 `bundle` is not in Hearth"]);
+    assert_eq!(refusals(xml), ["2:1 `bundle` is not supported"]);
     assert_eq!(placed(xml), "ip: node1 Started");
 }
 
@@ -320,7 +320,7 @@ fn a_huge_file_is_read_and_placed() {
     assert_eq!(refusals(&text).len(), 21);
     let names = (0..count).map(|number| format!(" r{number}")).collect::<String>();
     text += &format!("colocation apart -inf:{names}\n");
-    let wanted = "the sets of this file mean more than a million pairs";
+    let wanted = "the resource sets in this file expand to more than a million pairs";
     assert!(refusals(&text).iter().any(|refusal| refusal.ends_with(wanted)));
     let nested = "<cib><configuration>".to_owned() + &"<a>".repeat(100_000);
     assert_eq!(refusals(&nested).len(), 1);

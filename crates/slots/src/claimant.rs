@@ -164,7 +164,7 @@ impl Claimant {
                 _ => {}
             }
         }
-        let missing = |name: &NodeName| format!("it has no slot for {name}; `hearth disk add` on it makes one");
+        let missing = |name: &NodeName| format!("the disk has no slot for {name}; create one with `hearth disk add`");
         let own = own.ok_or_else(|| missing(&self.local))?;
         let other = other.ok_or_else(|| missing(&self.other))?;
         self.places = Some(Places { disk: header.disk, own, other });
@@ -188,7 +188,10 @@ impl Claimant {
         let known = self.own.take().unwrap_or_else(|| there.clone());
         if there.place() > known.place() {
             // Another machine under this name.
-            return Err(format!("the claim of {} says more than was written there", self.local));
+            return Err(format!(
+                "the disk lock of {} is newer than what this node wrote; another host may be using the same node name",
+                self.local
+            ));
         }
         let is_there = there.place() == known.place();
         // Who reads a higher term takes part in no lower one any more.
@@ -229,7 +232,7 @@ impl Claimant {
         want: &ClaimWant,
     ) -> Result<Option<Known>, String> {
         let Some(own) = self.own.as_mut().filter(|own| *own == there) else {
-            return Err(format!("the claim of {} holds something else than what was just written there", self.local));
+            return Err(format!("the disk lock of {} does not contain what was just written to it", self.local));
         };
         let ahead = other.term > own.term;
         if ahead || (other.term == own.term && other.promised > own.promised) {

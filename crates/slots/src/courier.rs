@@ -194,7 +194,7 @@ impl Courier {
                     None => {}
                 }
             }
-            let missing = || format!("it has no slot for {}; `hearth disk add` on it makes one", self.local);
+            let missing = || format!("the disk has no slot for {}; create one with `hearth disk add`", self.local);
             let own = own.ok_or_else(missing)?;
             self.places = Some(Places { disk: header.disk, own, others });
         }

@@ -113,7 +113,7 @@ impl Keeper {
         };
         let header = Header::decode(&get(disk, 0, 1)?).map_err(|damage| say(&damage))?;
         if header.disk != own.disk {
-            return Err("it was initialised anew".to_string());
+            return Err("the disk was reinitialised".to_string());
         }
         let sequence = own.sequence + 1;
         let heart = Heart {
@@ -132,7 +132,7 @@ impl Keeper {
         let there = Heart::decode(&both, own.disk, own.slot).map_err(|damage| say(&damage))?;
         if (there.boot, there.sequence) != (self.boot, sequence) {
             // Another machine under this name, or a disk that forgets.
-            return Err(format!("the slot of {} holds something else than what was just written there", self.local));
+            return Err(format!("the slot of {} does not contain what was just written to it", self.local));
         }
         let mail = Pill::decode(&both[SECTOR..], own.disk, own.slot).map_err(|damage| say(&damage))?;
         let is_for_us = mail.number != 0 && mail.number != own.taken;
@@ -175,7 +175,7 @@ impl Keeper {
             own = Some(Own { disk: header.disk, slot, sequence, taken });
         }
         let local = &self.local;
-        own.ok_or_else(|| format!("it has no slot for {local}; `hearth disk add` on it makes one"))
+        own.ok_or_else(|| format!("the disk has no slot for {local}; create one with `hearth disk add`"))
     }
 
     fn look_at_others(&mut self, disk: &mut impl Device, id: Id, clock: &impl Fn() -> Timestamp) -> Result<(), String> {
@@ -213,15 +213,15 @@ impl Keeper {
         heard_at: Option<Timestamp>,
         clock: impl Fn() -> Timestamp,
     ) -> Result<(), String> {
-        let own = self.own.as_ref().ok_or("this machine has not found its own slot there")?;
+        let own = self.own.as_ref().ok_or("this node has not found its own slot on the disk")?;
         let (disk_id, local) = (own.disk, self.local.clone());
         let bytes = get(disk, mail_at(own.slot), 1)?;
         let mail = Pill::decode(&bytes, disk_id, own.slot).map_err(|damage| say(&damage))?;
         if mail.number != 0 && mail.number != own.taken {
             // R-PAIR-2: whoever was first goes on.
-            return Err("this machine has a pill itself".to_string());
+            return Err("this node has received a poison pill itself".to_string());
         }
-        let seen = self.others.get_mut(target).ok_or_else(|| format!("it has no slot for {target}"))?;
+        let seen = self.others.get_mut(target).ok_or_else(|| format!("the disk has no slot for {target}"))?;
         let both = get(disk, heart_at(seen.slot), 2)?;
         let heart = Heart::decode(&both, disk_id, seen.slot).map_err(|damage| say(&damage))?;
         let mail = Pill::decode(&both[SECTOR..], disk_id, seen.slot).map_err(|damage| say(&damage))?;
@@ -237,7 +237,7 @@ impl Keeper {
         let written_at = clock();
         let bytes = get(disk, heart_at(seen.slot), 2)?;
         if Pill::decode(&bytes[SECTOR..], disk_id, seen.slot).as_ref() != Ok(&pill) {
-            return Err(format!("the mailbox of {target} does not hold what was just written there"));
+            return Err(format!("the mailbox of {target} does not contain what was just written to it"));
         }
         seen.read(written_at, Heart::decode(&bytes, disk_id, seen.slot).map_err(|damage| say(&damage))?);
         self.follow(Shot::new(id, target.clone(), boot, written_at), written_at);
@@ -250,15 +250,17 @@ impl Keeper {
     /// It would not, in words for people.
     pub fn check(&self, target: &NodeName, heard_at: Option<Timestamp>, now: Timestamp) -> Result<String, String> {
         if self.own.is_none() {
-            return Err("this machine cannot use its own slot there".to_string());
+            return Err("this node cannot use its own slot on the disk".to_string());
         }
-        let seen = self.others.get(target).ok_or_else(|| format!("it has no slot for {target}"))?;
+        let seen = self.others.get(target).ok_or_else(|| format!("the disk has no slot for {target}"))?;
         looks(target, &seen.heart, seen.moved_at, heard_at)?;
         let age = seen.moved_at.map_or(Duration::ZERO, |at| now.since(at));
         let words = seen.heart.guard_in_words();
         match seen.heart.stated.guard {
-            Guard::Hardware => Ok(format!("{target} looked at its slot {:.1} s ago, {words}", age.as_secs_f32())),
-            _ => Err(format!("{target} looks at its slot, but states {words}: a pill proves nothing there")),
+            Guard::Hardware => Ok(format!("{target} read its slot {:.1} s ago, {words}", age.as_secs_f32())),
+            _ => Err(format!(
+                "{target} reads its slot, but reports {words}, so a poison pill would not prove that it is fenced"
+            )),
         }
     }
 
@@ -288,13 +290,18 @@ fn looks(
     heard_at: Option<Timestamp>,
 ) -> Result<(), String> {
     let Some(moved_at) = moved_at else {
-        return Err(format!("{target} has not been seen to look at its slot: a pill there proves nothing"));
+        return Err(format!(
+            "{target} has not been seen reading its slot, so a poison pill would not prove that it is fenced"
+        ));
     };
     let limit = proven_after(&heart.stated);
     match heard_at {
         Some(heard_at) if heard_at.since(moved_at) > limit => {
             let age = heard_at.since(moved_at).as_secs();
-            Err(format!("{target} was heard for {age} s after its last look at its slot: a pill there proves nothing"))
+            Err(format!(
+                "{target} sent heartbeats for {age} s after it last read its slot, so a poison pill would not prove \
+                 that it is fenced"
+            ))
         }
         _ => Ok(()),
     }

@@ -82,7 +82,7 @@ pub fn add(device: &mut impl Device, owner: &NodeName) -> Result<(), String> {
     for (slot, shown) in (0..).zip(&shown.slots) {
         match &shown.heart {
             Ok(heart) if heart.owner.as_ref() == Some(owner) => {
-                return Err(alloc::format!("{owner} has slot {slot} already"));
+                return Err(alloc::format!("{owner} already has slot {slot}"));
             }
             Ok(heart) if heart.owner.is_none() => free = free.or(Some(slot)),
             _ => {}

@@ -37,11 +37,13 @@ pub enum Damage {
 impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Damage::Blank => f.write_str("it was never initialised; `hearth disk init` does that"),
-            Damage::Foreign => f.write_str("it holds something else than slots of hearth"),
-            Damage::Version(version) => write!(f, "its format has version {version}, and this hearth knows {VERSION}"),
-            Damage::Torn => f.write_str("a sector on it is damaged"),
-            Damage::Elsewhere => f.write_str("a sector on it belongs to another disk or slot"),
+            Damage::Blank => f.write_str("the disk is not initialised; run `hearth disk init`"),
+            Damage::Foreign => f.write_str("the disk contains data other than Hearth's slots"),
+            Damage::Version(version) => {
+                write!(f, "the disk has format version {version}, but this Hearth supports version {VERSION}")
+            }
+            Damage::Torn => f.write_str("a sector on the disk is damaged"),
+            Damage::Elsewhere => f.write_str("a sector on the disk belongs to another disk or slot"),
         }
     }
 }

@@ -42,7 +42,7 @@ impl Shot {
     pub(crate) fn look(&mut self, now: Timestamp, heart: &Heart) -> Option<String> {
         let target = &self.target;
         if heart.boot != self.boot {
-            return Some(format!("{target} has booted since"));
+            return Some(format!("{target} has rebooted since the poison pill was written"));
         }
         // A later one may state more. What counts is the longest that was there since the pill.
         let stated = match self.stated {
@@ -54,7 +54,7 @@ impl Shot {
         let proves = stated.guard == Guard::Hardware && heart.stated.guard == Guard::Hardware;
         (proves && now >= self.written_at + wait).then(|| {
             format!(
-                "the pill is {} ms old, and {target} has read it or was reset by its watchdog",
+                "the poison pill is {} ms old, so {target} has read it or was reset by its watchdog",
                 now.since(self.written_at).as_millis()
             )
         })
@@ -69,11 +69,17 @@ impl Shot {
     /// Why it is not over yet, for people.
     pub(crate) fn waits_for(&self) -> String {
         match self.stated {
-            None => "it could not be read again after the pill was written".to_string(),
+            None => "the slot could not be read again after the poison pill was written".to_string(),
             Some(stated) if stated.guard == Guard::Hardware => {
-                format!("the pill is written, and proves nothing before {:?}", proven_after(&stated))
+                format!(
+                    "the poison pill was written, but fencing is not confirmed until {:?} have passed",
+                    proven_after(&stated)
+                )
             }
-            Some(_) => format!("the pill is written, but {} has no hardware watchdog, and has not booted", self.target),
+            Some(_) => format!(
+                "the poison pill was written, but {} has no hardware watchdog and has not rebooted",
+                self.target
+            ),
         }
     }
 }

@@ -104,7 +104,7 @@ fn a_machine_without_a_slot_is_told_so_and_sends_once_it_has_one() {
     let (mut a, mut b) = (courier("a", 1), courier("b", 2));
     a.look(&mut disk).unwrap();
     let why = b.look(&mut disk).unwrap_err();
-    assert!(why.contains("no slot for b; `hearth disk add`"), "{why}");
+    assert!(why.contains("no slot for b; create one with `hearth disk add`"), "{why}");
     hearth_slots::add(&mut disk, &"b".into()).unwrap();
     b.push(None, vec![1]);
     write(&mut b, &mut disk, 0);

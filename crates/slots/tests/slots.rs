@@ -137,7 +137,7 @@ fn a_machine_that_has_booted_since_was_off_and_does_not_reset_itself_again() {
     assert_eq!(pair.word(4000), None);
     let mut booted = Keeper::new("b".into(), [3; 16]);
     assert_eq!(look(&mut booted, &mut pair.disk_b, 5000).unwrap().pill, None, "it resets itself at every boot");
-    assert!(pair.word(5500).is_some_and(|word| word.contains("has booted since")));
+    assert!(pair.word(5500).is_some_and(|word| word.contains("has rebooted since")));
     assert_eq!(look(&mut booted, &mut pair.disk_b, 6000).unwrap().pill, None);
     // The next one is for this boot.
     pair.shoot(7000, 6500).unwrap();
@@ -158,13 +158,13 @@ fn two_owners_because_a_pill_lay_where_nobody_looks() {
     let mut fresh = pair();
     look(&mut fresh.a, &mut fresh.disk_a, 3000).unwrap();
     let refused = fresh.shoot(40_000, 39_000).unwrap_err();
-    assert!(refused.contains("was heard for"), "{refused}");
+    assert!(refused.contains("sent heartbeats for"), "{refused}");
     // A daemon that has never seen it move knows nothing.
     let mut young = pair();
     young.a = Keeper::new("a".into(), BOOT_A);
     look(&mut young.a, &mut young.disk_a, 3000).unwrap();
     let refused = young.shoot(3500, 2500).unwrap_err();
-    assert!(refused.contains("has not been seen to look"), "{refused}");
+    assert!(refused.contains("has not been seen reading"), "{refused}");
     let checked = young.a.check(&"b".into(), None, at(4000));
     assert!(checked.is_err());
 }
@@ -239,7 +239,7 @@ fn two_that_could_fence_each_other_do_not_both_end() {
     pair.shoot(3000, 2500).unwrap();
     let order = (FenceId(6), &NodeName::new("a"));
     let refused = pair.b.fence(&mut pair.disk_b, order, (9, 0), Some(at(2500)), || at(3001)).unwrap_err();
-    assert!(refused.contains("has a pill itself"), "{refused}");
+    assert!(refused.contains("has received a poison pill itself"), "{refused}");
     assert_eq!(look(&mut pair.a, &mut pair.disk_a, 3500).unwrap().pill, None);
 }
 

@@ -35,12 +35,12 @@ impl Order<'_> {
     /// Returns the agent's metadata, or an error if the agent cannot be told which node to fence.
     pub(super) fn require_node_parameter(&self) -> Result<&Manual, String> {
         let Some(manual) = self.device.manual.as_deref() else {
-            return Err(format!("its agent has no metadata that show which nodes it controls; {REMEDY}"));
+            return Err(format!("the agent has no metadata that show which nodes it controls; {REMEDY}"));
         };
         match self.device.argument.is_some() || manual.selects_machine() {
             true => Ok(manual),
             false => {
-                Err(format!("its agent always controls the same machine, which may not be {}; {REMEDY}", self.node))
+                Err(format!("the agent always controls the same machine, which may not be {}; {REMEDY}", self.node))
             }
         }
     }
@@ -53,7 +53,7 @@ impl Order<'_> {
         let mut names = list.stdout.split(|character: char| character.is_whitespace() || ",;".contains(character));
         match exit(&list, action, self.timeout)? {
             0 if names.any(|name| name.eq_ignore_ascii_case(self.node)) => Ok(()),
-            0 => Err(format!("{action} does not name {}; {REMEDY}", self.node)),
+            0 => Err(format!("{action} does not list {}; {REMEDY}", self.node)),
             code => Err(format!("{action} exited with {code}{}", said(&list))),
         }
     }

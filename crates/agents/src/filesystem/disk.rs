@@ -34,7 +34,7 @@ fn claim_in(sys: &Path, disk: &Path, depth: u8) -> Result<Claim, String> {
         // Without a medium, or as a DRBD device that is secondary, it cannot be mounted either.
         Ok(_) | Err(Errno::ENXIO | Errno::ENODEV | Errno::ENOMEDIUM | Errno::EMEDIUMTYPE) => return Ok(Claim::Free),
         Err(Errno::EBUSY) => {}
-        Err(errno) => return Err(format!("cannot ask {} whether it is in use: {}", disk.display(), errno.desc())),
+        Err(errno) => return Err(format!("cannot check whether {} is in use: {}", disk.display(), errno.desc())),
     }
     let above = number_of(disk).map(|number| above(sys, number)).transpose()?.unwrap_or_default();
     if above.is_empty() || depth == 0 {
@@ -57,7 +57,7 @@ pub(super) fn claim_of_any(disk: &Path, device: u64) -> Result<Claim, String> {
             && require_sysfs(sys).and_then(|()| read_number(&place(sys, device)))?.is_some() =>
         {
             return Err(format!(
-                "cannot ask {} whether it is in use: the device exists, but its file is gone",
+                "cannot check whether {} is in use: the device exists, but its file is gone",
                 disk.display()
             ));
         }

@@ -128,7 +128,11 @@ pub async fn run(
     tokio::select! {
         outcome = work => outcome.unwrap_or_else(failed),
         _ = tokio::time::sleep_until((deadline + AFTERMATH).into()) => OpOutcome::TimedOut {
-            message: format!("{action} of {} took longer than {}; a call into the kernel hangs", mount.title(), span(timeout)),
+            message: format!(
+                "{action} of {} took longer than {}; a system call is hanging",
+                mount.title(),
+                span(timeout)
+            ),
         },
         _ = cancel.cancelled() => OpOutcome::Cancelled,
     }
@@ -148,8 +152,8 @@ async fn probe(mount: &Mount, well: bool) -> Result<OpOutcome, String> {
         State::Covered(entry, _) => entry,
         State::Held => {
             return Err(format!(
-                "{} was unmounted, but its disk is still in use on this node: by a container, or by whoever had files open \
-                 when it was unmounted lazily (umount -l)",
+                "{} was unmounted, but its disk is still in use on this node: by a container, or by a process that \
+                 had files open during a lazy unmount (umount -l)",
                 mount.title()
             ));
         }
@@ -170,7 +174,7 @@ async fn probe(mount: &Mount, well: bool) -> Result<OpOutcome, String> {
     let read_only = entry.super_options.split(',').any(|option| option == "ro");
     if well && writable && read_only && !mount.has_option("ro") {
         return Err(format!(
-            "{} is mounted, but turned read-only: the kernel met an error on it; see its log, then check the file system",
+            "{} is mounted, but became read-only after an error; see the kernel log, then check the file system",
             mount.title()
         ));
     }
@@ -185,7 +189,7 @@ fn elsewhere(mount: &Mount, entry: &Entry) -> String {
 /// Looks at it, away from the async threads: resolving a name may wait for a disk.
 async fn look(mount: &Mount) -> Result<Look, String> {
     if mount::is_pending(&mount.directory) {
-        return Err(format!("the call of an earlier start that mounts {} still hangs in the kernel", mount.title()));
+        return Err(format!("an earlier attempt to mount {} is still hanging in the kernel", mount.title()));
     }
     let source = source::find(mount).await?;
     let mount = mount.clone();
@@ -248,7 +252,7 @@ fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
 
 /// Runs something that may wait for the kernel on a thread where that holds up nobody.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| format!("internal: {error}"))
+    tokio::task::spawn_blocking(work).await.map_err(|error| format!("internal error: {error}"))
 }
 
 /// The directory as the mount table names it: links are followed, but only those above it are looked at if it is a mount

@@ -126,7 +126,7 @@ pub(super) async fn start(mount: &Mount, deadline: Instant) -> Result<OpOutcome,
         }
         State::Taken(by) => {
             return Err(format!(
-                "mount point {} is taken by {}; unmount that or choose another directory",
+                "mount point {} is in use by {}; unmount that or choose another directory",
                 mount.directory.display(),
                 by.title()
             ));
@@ -156,7 +156,7 @@ pub(super) fn missing(mount: &Mount, source: &Source) -> Option<String> {
     }
     Some(match mount.device.starts_with('/') {
         true => format!("device {} does not exist on this node", mount.device),
-        false => format!("no device on this node has {}; blkid(8) lists what is there", mount.device),
+        false => format!("no device on this node has {}; blkid(8) lists the devices", mount.device),
     })
 }
 
@@ -205,16 +205,15 @@ async fn by_call(mount: &Mount, name: String, deadline: Instant) -> Result<(), S
         }
     });
     let done = tokio::time::timeout_at(deadline.into(), done).await;
-    let done =
-        done.map_err(|_| format!("mounting {} did not end in time: the call hangs in the kernel", mount.title()))?;
+    let done = done.map_err(|_| format!("mounting {} timed out: the system call is hanging", mount.title()))?;
     done?.map_err(|errno| {
         let hint = match errno {
-            Errno::EINVAL => "wrong file system type, bad option, or bad superblock; the kernel's log says more",
+            Errno::EINVAL => "wrong file system type, bad option, or bad superblock; see the kernel log",
             Errno::ENODEV => "this kernel has no such file system type; its module may be missing",
             Errno::EBUSY => "the device is in use by something else, such as md, LVM or dm",
             Errno::EROFS | Errno::EACCES => "the device is write-protected; option ro mounts it for reading",
             Errno::ENOTBLK => "it is not a block device",
-            Errno::ENXIO | Errno::ENOMEDIUM => "there is no medium behind the device; for DRBD: it is not primary here",
+            Errno::ENXIO | Errno::ENOMEDIUM => "the device has no medium; for DRBD: it is not primary on this node",
             Errno::EUCLEAN | Errno::EIO => "the file system needs repair; run fsck on it on one node only",
             Errno::EPERM => "not allowed; mounting needs CAP_SYS_ADMIN",
             _ => errno.desc(),
@@ -255,10 +254,14 @@ async fn by_helper(mount: &Mount, source: &Source, deadline: Instant) -> Result<
                 }
                 drop(pending);
             });
-            Err(format!("mounting {}: mount(8) got KILL after {}, but hangs in the kernel", mount.title(), span(left)))
+            Err(format!(
+                "mounting {}: mount(8) was sent SIGKILL after {}, but is hanging in the kernel",
+                mount.title(),
+                span(left)
+            ))
         }
         Ending::TimedOut { .. } => {
-            Err(format!("mounting {} took longer than {} and was ended", mount.title(), span(left)))
+            Err(format!("mounting {} took longer than {} and was aborted", mount.title(), span(left)))
         }
         _ => Err(format!("mounting {}: mount(8) was killed: {}", mount.title(), finished.said)),
     }

@@ -133,7 +133,7 @@ pub(super) fn may_signal(mount: &Mount) -> bool {
 pub(super) fn keep(mount: &Mount, note: &Note) {
     let Some(folder) = FOLDER.get() else { return };
     if let Err(error) = write(folder, mount, note) {
-        tracing::warn!(folder = %folder.display(), %error, "cannot note what is mounted");
+        tracing::warn!(folder = %folder.display(), %error, "cannot record which disk is mounted");
     }
 }
 

@@ -36,7 +36,10 @@ pub(super) async fn stop(mount: &Mount, deadline: Instant, remark: &mut Option<S
     let target = match (look.state, look.note) {
         (State::Mounted(entry) | State::Covered(entry, _), Some(note)) => {
             if entry.directory.parent().is_none() {
-                return Err(format!("{} is the root directory of this node: it stays", mount.title()));
+                return Err(format!(
+                    "{} is the root file system of this node, and will not be unmounted",
+                    mount.title()
+                ));
             }
             let lost = Target::of_lost(note, disks);
             target(lost, &entry, &table::read()?, &notes::others(mount)?)
@@ -169,7 +172,7 @@ impl Clearing<'_> {
             if let Some(name) = disk::mapped_name(name)
                 && self.helped("dmsetup", &["remove", &name]).await
             {
-                self.done.push(format!("/dev/mapper/{name} taken away"));
+                self.done.push(format!("/dev/mapper/{name} removed"));
             }
         }
         for (name, file) in &found.loops {
@@ -230,7 +233,7 @@ impl Clearing<'_> {
             disk::loops_over(|other, of| (other, of) == (name, file)).is_ok_and(|loops| loops.is_empty())
         };
         let gone = self.loops.iter().filter(|(name, file)| is_gone(name, file));
-        told.extend(gone.map(|(name, file)| format!("{name} over {} taken away", file.display())));
+        told.extend(gone.map(|(name, file)| format!("loop device {name} for {} detached", file.display())));
         let asked: Vec<census::Stat> = self.asked.keys().cloned().collect();
         let killed: Vec<census::Stat> = self.killed.iter().cloned().collect();
         for (signal, stats) in [(Signal::SIGTERM, asked), (Signal::SIGKILL, killed)] {
@@ -247,16 +250,16 @@ impl Clearing<'_> {
             parts.push(format!("still held by {}", census::names(&found.processes)));
         }
         if !found.spared.is_empty() {
-            parts.push(format!("held by {}, which is never ended", census::names(&found.spared)));
+            parts.push(format!("held by {}, which Hearth never kills", census::names(&found.spared)));
         }
         if !found.on_disk.is_empty() {
-            parts.push(format!("{} works on the disk itself and is left alone", census::names(&found.on_disk)));
+            parts.push(format!("{} uses the block device directly and is left alone", census::names(&found.on_disk)));
         }
         for (_, members, _) in &found.copies {
-            parts.push(format!("{} have it in a mount namespace of their own", census::names(members)));
+            parts.push(format!("still mounted in the mount namespace of {}", census::names(members)));
         }
-        parts.extend(found.swaps.iter().map(|file| format!("the kernel swaps to {}", file.display())));
-        parts.extend(found.loops.iter().map(|(name, file)| format!("{name} lies over {}", file.display())));
+        parts.extend(found.swaps.iter().map(|file| format!("the swap file {} is in use", file.display())));
+        parts.extend(found.loops.iter().map(|(name, file)| format!("loop device {name} uses {}", file.display())));
         if parts.len() == 1 {
             parts.push("no process here holds it: look for NFS exports (exportfs -v)".into());
         }

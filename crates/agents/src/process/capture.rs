@@ -87,6 +87,8 @@ fn read_on(reader: OwnedFd) {
         command.process_group(0).spawn()
     });
     if let Err(error) = started {
-        tracing::warn!("what a script left running writes to a pipe that nobody reads: {READER}: {error}");
+        tracing::warn!(
+            "a process that a script left running writes to a pipe with no reader: cannot start {READER}: {error}"
+        );
     }
 }

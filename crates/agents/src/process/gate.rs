@@ -29,11 +29,11 @@ pub(super) fn spawn(
     let (child, known) = reaper::spawn_known(&mut command)?;
     let pid = Pid::from_raw(child.id().unwrap_or_default() as i32);
     if let Some(Err(error)) = kin.group().map(|group| group.take(pid)) {
-        tracing::warn!("{}: no control group: {error}", invocation.program.display());
+        tracing::warn!("{}: cannot move the process into its control group: {error}", invocation.program.display());
     }
     // As any service has it: this daemon asks to be spared, and for what it starts that would be a wrong promise.
     if let Err(error) = fs::write(format!("/proc/{pid}/oom_score_adj"), "0") {
-        tracing::warn!("{}: the OOM score stays that of hearthd: {error}", invocation.program.display());
+        tracing::warn!("{}: cannot reset the OOM score inherited from hearthd: {error}", invocation.program.display());
     }
     sys::as_a_service(pid);
     begin.write_all(b"\n")?;

@@ -193,7 +193,7 @@ fn surround(command: &mut Command, invocation: &Invocation) {
 fn input(text: Option<&str>) -> std::io::Result<Stdio> {
     let Some(text) = text else { return Ok(Stdio::null()) };
     if text.len() > STDIN_MAX {
-        return Err(std::io::Error::other("it is to be told more than fits a pipe"));
+        return Err(std::io::Error::other("the program's input exceeds the pipe buffer"));
     }
     let (reader, mut writer) = std::io::pipe()?;
     writer.write_all(text.as_bytes())?;

@@ -43,7 +43,7 @@ pub(super) async fn run(scripts: &Scripts, kin: &Kin, request: &OpRequest, messa
         // Without that code: after a probe, "not installed" counts as stopped.
         false => OpOutcome::Failed {
             code: None,
-            message: format!("{message}; processes that it started still run: {}", names(&left)),
+            message: format!("{message}; processes that it started are still running: {}", names(&left)),
         },
     })
 }

@@ -38,15 +38,19 @@ impl Doubt {
         let id = &call.request.resource.id;
         if call.doubt.is_none() {
             let instead = match self.by_processes {
-                true => "it is kept by its processes",
-                false => "it is kept by start and stop alone, and nobody sees if it ends",
+                true => "Hearth will monitor its processes instead",
+                false => "the service cannot be monitored, so a crash will go unnoticed",
             };
-            tracing::warn!(resource = %id, "{} is not believed: {why}; {instead}", call.status_of());
+            tracing::warn!(resource = %id, "{} is unreliable: {why}; {instead}", call.status_of());
         }
         let Some(path) = place(call) else { return };
         let folder = path.parent().map_or(Ok(()), fs::create_dir_all);
         if let Err(error) = folder.and_then(|()| fs::write(&path, self.text())) {
-            tracing::warn!(resource = %id, "the next hearthd will believe its status: {}: {error}", path.display());
+            tracing::warn!(
+                resource = %id,
+                "cannot record that the status action is unreliable, so a restarted hearthd will trust it: {}: {error}",
+                path.display()
+            );
         }
     }
 

@@ -123,8 +123,8 @@ fn ocf(scripts: &Scripts, provider: &str, kind: &str) -> Result<Found, String> {
     let path = directory.join(kind);
     match executable(&path) {
         Some(true) => Ok(Found { path, manner: Manner::Ocf, directory }),
-        Some(false) => Err(format!("{} is not an executable file; make it one with chmod +x", path.display())),
-        None => Err(format!("there is no OCF agent {}; install the package that has it", path.display())),
+        Some(false) => Err(format!("{} is not an executable file; run chmod +x on it", path.display())),
+        None => Err(format!("there is no OCF agent {}; install the package that provides it", path.display())),
     }
 }
 
@@ -156,7 +156,7 @@ fn plain(scripts: &Scripts, class: AgentClass, agent: &str) -> Result<Found, Str
         return known;
     }
     Err(match unusable {
-        Some(path) => format!("{} is not an executable file; make it one with chmod +x", path.display()),
+        Some(path) => format!("{} is not an executable file; run chmod +x on it", path.display()),
         None => format!("there is no script {agent} in {}", searched(scripts, class)),
     })
 }

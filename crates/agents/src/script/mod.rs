@@ -320,7 +320,7 @@ impl Call<'_> {
             return OpOutcome::NotRunning;
         }
         let message = format!(
-            "{} does not say that it runs, and what it left running is there: {}",
+            "{} does not report the service as running, but its processes still exist: {}",
             self.status_of(),
             names(left)
         );
@@ -408,9 +408,10 @@ impl Call<'_> {
     fn not_running(&self, finished: &Finished) -> OpOutcome {
         let why = ocf::reason(&finished.said).filter(|_| self.request.action == OpAction::Monitor);
         match why {
-            Some(why) => {
-                OpOutcome::Failed { code: Some(status::OCF_NOT_RUNNING), message: format!("it is not running: {why}") }
-            }
+            Some(why) => OpOutcome::Failed {
+                code: Some(status::OCF_NOT_RUNNING),
+                message: format!("the service is not running: {why}"),
+            },
             None => OpOutcome::NotRunning,
         }
     }
@@ -431,8 +432,8 @@ impl Call<'_> {
     fn refused(&self, action: &str, ending: Ending, finished: &Finished) -> OpOutcome {
         let (code, how) = match ending {
             Ending::Exited(code) => (Some(code), format!("exited with {code}")),
-            Ending::Signalled(signal) => (None, format!("was ended by signal {signal}")),
-            Ending::TimedOut { .. } | Ending::Cancelled => (None, "did not end by itself".to_string()),
+            Ending::Signalled(signal) => (None, format!("was killed by signal {signal}")),
+            Ending::TimedOut { .. } | Ending::Cancelled => (None, "did not finish".to_string()),
         };
         let message = match self.found.manner {
             Manner::Ocf => {
@@ -445,11 +446,11 @@ impl Call<'_> {
 
     fn overdue(&self, action: &str, timeout: Duration, gone: bool, finished: &Finished) -> String {
         let end = match gone {
-            true => "its process group was ended",
-            false => "its process group got KILL, but a process of it is stuck inside the kernel",
+            true => "its process group was killed",
+            false => "its process group was sent SIGKILL, but one process is stuck in the kernel",
         };
         let (path, action) = (self.found.path.display(), self.word_for(action));
-        format!("{path} {action} did not end within {}; {end}{}", span(timeout), quoted(&finished.said))
+        format!("{path} {action} did not finish within {}; {end}{}", span(timeout), quoted(&finished.said))
     }
 }
 
@@ -458,7 +459,7 @@ impl Call<'_> {
 fn quoted(output: &str) -> String {
     const ALWAYS_KEPT: usize = 400;
     if output.is_empty() {
-        return "; it said nothing".to_string();
+        return "; it printed no output".to_string();
     }
     let reason = reason_line(output);
     let is_kept = output.rfind(&reason).map_or(output.len(), |at| output.len() - at) <= ALWAYS_KEPT;

@@ -33,11 +33,11 @@ const LEVEL: &str = "OCF_CHECK_LEVEL";
 /// What an exit code means where it is an error.
 fn meaning(code: i32) -> Option<&'static str> {
     Some(match code {
-        2 => "wrong arguments",
-        3 => "it does not know this action",
-        4 => "it may not do that",
-        5 => "something that it needs is not installed",
-        6 => "it is configured wrongly",
+        2 => "invalid arguments",
+        3 => "action not implemented",
+        4 => "insufficient privileges",
+        5 => "a required component is not installed",
+        6 => "invalid configuration",
         7 => "not running",
         9 => "failed while promoted",
         _ => return None,
@@ -162,7 +162,7 @@ pub(super) async fn known(scripts: &Scripts, path: &Path) -> Option<Arc<Manual>>
     }
     let manual = manual(scripts, path).await;
     if let Err(why) = &manual {
-        tracing::warn!("{}: {why}; it gets the usual times", path.display());
+        tracing::warn!("{}: {why}; using the default timeouts and intervals", path.display());
     }
     let manual = manual.ok().map(Arc::new);
     known().insert(path.to_owned(), (changed, manual.clone()));
@@ -180,7 +180,7 @@ pub async fn manual(scripts: &Scripts, path: &Path) -> Result<Manual, String> {
     let finished = process::run(&invocation, Cancel::never()).await.map_err(|error| error.to_string())?;
     match finished.ending {
         Ending::Exited(_) => Manual::read(&finished.stdout),
-        _ => Err(format!("its meta-data did not come within {}", span(MANUAL))),
+        _ => Err(format!("the agent did not print its metadata within {}", span(MANUAL))),
     }
 }
 
@@ -196,7 +196,7 @@ mod tests {
                        considered stopped\n";
         assert_eq!(reason(general), Some("Configuration file /x not found!"));
         let told = refusal("ocf:heartbeat:pgsql", "start", Some(5), "exited with 5", said);
-        let wanted = "ocf:heartbeat:pgsql start exited with 5 (something that it needs is not installed): no pidfile in \
+        let wanted = "ocf:heartbeat:pgsql start exited with 5 (a required component is not installed): no pidfile in \
                       /run/pg";
         assert_eq!(told, wanted);
         let logged = "2026/12/23_15:29:00 INFO: starting\n2026/12/23_15:29:01 ERROR: no such user\n";

@@ -42,7 +42,7 @@ pub(super) async fn run(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<St
         },
         OpAction::Monitor => match role(call, call.request.timeout, cancel).await {
             Ok(Role::Promoted) => OpOutcome::Ok,
-            Ok(Role::Unpromoted) => failed("it runs, and is not promoted any more"),
+            Ok(Role::Unpromoted) => failed("the instance is running, but is no longer promoted"),
             Ok(Role::Stopped) => OpOutcome::NotRunning,
             Err(outcome) => outcome,
         },
@@ -85,9 +85,9 @@ async fn promote(call: &Call<'_>, cancel: &Cancel) -> OpOutcome {
         let left = deadline.saturating_duration_since(Instant::now());
         match role(call, left.max(PAUSE), cancel).await {
             Ok(Role::Promoted) => return OpOutcome::Ok,
-            Ok(Role::Stopped) => return failed("its promote said that it was done, and it does not run"),
+            Ok(Role::Stopped) => return failed("promote reported success, but the instance is not running"),
             Err(OpOutcome::Cancelled) => return OpOutcome::Cancelled,
-            _ if left <= PAUSE => return failed("its promote said that it was done, and it is not promoted"),
+            _ if left <= PAUSE => return failed("promote reported success, but the instance is not promoted"),
             _ => tokio::time::sleep(PAUSE).await,
         }
     }
@@ -100,7 +100,7 @@ async fn demote(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<String>) -
         Ok(finished) => match role(call, timeout, cancel).await {
             Ok(Role::Unpromoted | Role::Stopped) => return OpOutcome::Ok,
             Ok(Role::Promoted) if finished.ending == Ending::Exited(0) => {
-                "its demote said that it was done, and it is promoted".to_owned()
+                "demote reported success, but the instance is still promoted".to_owned()
             }
             Err(OpOutcome::Cancelled) => return OpOutcome::Cancelled,
             _ => said(call.refused("demote", finished.ending, &finished)),
@@ -111,7 +111,7 @@ async fn demote(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<String>) -
     let outcome = stop::run(call, cancel, remark).await.unwrap_or_else(|error| unknown(&error, cancel));
     if outcome == OpOutcome::Ok {
         let more = remark.take().map(|more| format!("; {more}")).unwrap_or_default();
-        *remark = Some(format!("{why}; so it was stopped{more}"));
+        *remark = Some(format!("{why}; the instance was stopped instead{more}"));
     }
     outcome
 }

@@ -19,8 +19,8 @@ const MUTE: Duration = Duration::from_millis(500);
 /// Pause before it is asked again; each later one is twice as long.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 /// The way out of a masked unit.
-const MASKED: &str = "its systemd unit is masked. Use `systemctl unmask`; to keep it from starting at boot \
-    `systemctl disable` is enough";
+const MASKED: &str = "its systemd unit is masked. Run `systemctl unmask`; `systemctl disable` is enough to keep it \
+    from starting at boot";
 /// What a shell exits with that cannot run a script.
 const CANNOT_RUN: std::ops::RangeInclusive<i32> = 126..=127;
 
@@ -57,7 +57,7 @@ pub(super) async fn run(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<St
     }
     *remark = warnings(&finished.said);
     if let Some(warning) = &remark {
-        tracing::warn!(resource = %call.request.resource.id, "its start warned: {warning}");
+        tracing::warn!(resource = %call.request.resource.id, "the start action printed a warning: {warning}");
     }
     if call.found.manner == Manner::Ocf {
         // Such an agent returns when its service runs, and not before.
@@ -65,7 +65,7 @@ pub(super) async fn run(call: &Call<'_>, cancel: &Cancel, remark: &mut Option<St
     }
     let outcome = confirmed(call, deadline, cancel).await?;
     if outcome == OpOutcome::Ok && said_so_before {
-        affirms(call, "it says that it runs, before its start and after it").await?;
+        affirms(call, "it reported the service as running both before and after the start").await?;
     }
     Ok(outcome)
 }
@@ -98,7 +98,7 @@ async fn confirmed(call: &Call<'_>, deadline: Instant, cancel: &Cancel) -> io::R
             Ok((answer, _)) => answer,
             Err(OpOutcome::Cancelled) => return Ok(OpOutcome::Cancelled),
             // It was started, and that is all that can be said.
-            Err(_) => return Ok(disputed(call, call.is_there().await?, "does not answer".to_owned())),
+            Err(_) => return Ok(disputed(call, call.is_there().await?, "did not respond".to_owned())),
         };
         if answer.says == Says::Running {
             if let Some(service) = &call.service
@@ -111,7 +111,8 @@ async fn confirmed(call: &Call<'_>, deadline: Instant, cancel: &Cancel) -> io::R
                     return Ok(nothing_came(MASKED));
                 }
                 if call.found.manner == Manner::Lsb && answer.is_silent() {
-                    affirms(call, "it exits with 0 without a word, and nothing shows that it runs").await?;
+                    affirms(call, "it exits with 0 without output, and nothing shows that the service is running")
+                        .await?;
                     return Ok(OpOutcome::Ok);
                 }
             }
@@ -126,10 +127,10 @@ async fn confirmed(call: &Call<'_>, deadline: Instant, cancel: &Cancel) -> io::R
             _ => MUTE,
         };
         if began.elapsed() >= patience || left <= pause * 2 {
-            let said = format!("says {}", answer.quoted());
+            let said = format!("reported {}", answer.quoted());
             return Ok(match (answer.says, there) {
                 (Says::Stopped, false) => {
-                    nothing_came(&format!("{} {said}, and no process of it is there", call.status_of()))
+                    nothing_came(&format!("{} {said}, and the service has no processes", call.status_of()))
                 }
                 _ => disputed(call, there, said),
             });
@@ -144,12 +145,12 @@ async fn confirmed(call: &Call<'_>, deadline: Instant, cancel: &Cancel) -> io::R
 }
 
 fn nothing_came(why: &str) -> OpOutcome {
-    OpOutcome::Failed { code: None, message: format!("its start said that it was done, and it does not run: {why}") }
+    OpOutcome::Failed { code: None, message: format!("start reported success, but the service is not running: {why}") }
 }
 
 /// Its script says that it is started, and nothing speaks against it but the same script.
 fn disputed(call: &Call<'_>, by_processes: bool, said: String) -> OpOutcome {
-    Doubt { started: true, by_processes, affirms: false }.keep(call, &format!("right after its start it {said}"));
+    Doubt { started: true, by_processes, affirms: false }.keep(call, &format!("right after the start it {said}"));
     OpOutcome::Ok
 }
 

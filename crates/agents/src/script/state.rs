@@ -180,7 +180,7 @@ impl Unit {
         let (code, status) = &self.main_exit;
         match code.as_str() {
             "1" => format!("failed: its main process exited with {status}"),
-            "2" | "3" => format!("failed: its main process was ended by signal {status}"),
+            "2" | "3" => format!("failed: its main process was killed by signal {status}"),
             _ if self.state == "failed" => format!("failed ({})", self.result),
             _ => format!("is {} ({})", self.state, self.sub_state),
         }

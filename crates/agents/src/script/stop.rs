@@ -96,15 +96,15 @@ async fn escalate(
             *remark = Some(stages.join("; "));
             return Ok(OpOutcome::Ok);
         }
-        OpOutcome::NotRunning => "its status says not running".to_string(),
-        OpOutcome::Ok => "its status still says running".to_string(),
+        OpOutcome::NotRunning => "the status action reports that it is not running".to_string(),
+        OpOutcome::Ok => "the status action still reports that it is running".to_string(),
         OpOutcome::Failed { message, .. } | OpOutcome::TimedOut { message } => {
             format!("its status is unknown: {message}")
         }
         OpOutcome::Cancelled => return Ok(OpOutcome::Cancelled),
     };
     if !left.is_empty() {
-        stages.push(format!("still there: {left}"));
+        stages.push(format!("still running: {left}"));
     }
     stages.push(last);
     Ok(OpOutcome::Failed { code: None, message: format!("may still be active. {}", stages.join("; ")) })
@@ -166,7 +166,7 @@ async fn ask(call: &Call<'_>, units: Option<&StopSet<'_>>, cancel: &Cancel) -> i
         let left = deadline.saturating_duration_since(Instant::now());
         match runs(call, left, cancel).await {
             OpOutcome::NotRunning if Left::everything(call, units).await?.is_empty() => {
-                tracing::warn!(resource = %call.request.resource.id, why, "stop failed, but it does not run");
+                tracing::warn!(resource = %call.request.resource.id, why, "stop failed, but it is not running");
                 return Ok(Asked::Done(OpOutcome::Ok));
             }
             OpOutcome::Cancelled => return Ok(Asked::Done(OpOutcome::Cancelled)),
@@ -175,7 +175,7 @@ async fn ask(call: &Call<'_>, units: Option<&StopSet<'_>>, cancel: &Cancel) -> i
         let left = deadline.saturating_duration_since(Instant::now());
         if tries >= TRIES || left <= pause * 2 {
             let tried = if tries == 1 { "once".to_string() } else { format!("{tries} times") };
-            return Ok(Asked::Failed(format!("asked {tried} within {}: {why}", span(call.request.timeout))));
+            return Ok(Asked::Failed(format!("stop was tried {tried} within {}: {why}", span(call.request.timeout))));
         }
         let mut cancelled = cancel.clone();
         tokio::select! {
@@ -199,7 +199,7 @@ async fn ended(call: &Call<'_>, units: Option<&StopSet<'_>>, deadline: Instant, 
         }
         if Instant::now() >= deadline {
             return Ok(Asked::Failed(format!(
-                "its stop said that it was done, and {left} did not end within {}",
+                "stop reported success, but {left} did not exit within {}",
                 span(call.request.timeout)
             )));
         }
@@ -210,7 +210,11 @@ async fn ended(call: &Call<'_>, units: Option<&StopSet<'_>>, deadline: Instant, 
             let forgotten = left.processes.into_iter().filter(|stat| is_ocf || census::ends_by_term(stat.pid));
             let forgotten: Vec<Stat> = forgotten.collect();
             if !forgotten.is_empty() {
-                tracing::info!(resource = %call.request.resource.id, "left by its stop, and ended: {}", census::names(&forgotten));
+                tracing::info!(
+                    resource = %call.request.resource.id,
+                    "terminated processes left over after the stop: {}",
+                    census::names(&forgotten)
+                );
                 census::signal(&forgotten, Signal::SIGTERM);
             }
         }
@@ -232,7 +236,7 @@ async fn runs(call: &Call<'_>, timeout: Duration, cancel: &Cancel) -> OpOutcome 
     match call.doubt {
         None => call.status(timeout, cancel).await,
         Some(doubt) if doubt.started && !doubt.by_processes => {
-            OpOutcome::Failed { code: None, message: "it has been found wrong before".to_owned() }
+            OpOutcome::Failed { code: None, message: "the status action is known to be unreliable".to_owned() }
         }
         Some(_) => OpOutcome::NotRunning,
     }
@@ -258,7 +262,7 @@ async fn believed(call: &Call<'_>, deadline: Instant, cancel: &Cancel) -> OpOutc
         }
         if Instant::now() + pause >= until {
             let doubt = Doubt { started: false, by_processes: false, affirms: true };
-            doubt.keep(call, "right after its stop it says that it runs, and no process of it is left");
+            doubt.keep(call, "right after the stop it reported the service as running, although no process was left");
             return OpOutcome::Ok;
         }
         tokio::time::sleep(pause).await;
@@ -287,7 +291,7 @@ async fn end(
         pause = (pause * 2).min(Duration::from_millis(100));
         let left = Left::everything(call, units).await?;
         if left.is_empty() {
-            stage.push_str(": they ended");
+            stage.push_str(": they exited");
             return Ok(Some(stage));
         }
         if signal == Signal::SIGKILL {
@@ -295,7 +299,7 @@ async fn end(
             left.signal(units, signal).await;
         }
     }
-    stage.push_str(&format!(": not all ended within {}", span(wait)));
+    stage.push_str(&format!(": not all exited within {}", span(wait)));
     Ok(Some(stage))
 }
 

@@ -40,7 +40,7 @@ pub(super) fn named(scripts: &Scripts, name: &str, timeout: Duration, cancel: &C
     let name = full(name).ok_or_else(|| format!("`{name}` is not the name of a systemd unit"))?;
     match Control::of(scripts, timeout, cancel) {
         Some(control) => Ok(Service { control, name }),
-        None => Err(format!("{name} cannot run: systemd does not run this machine")),
+        None => Err(format!("{name} cannot run: this node was not booted with systemd")),
     }
 }
 
@@ -148,7 +148,7 @@ impl Operation<'_> {
         Ok(match finished.ending {
             Ending::Exited(0) => match self.check().await? {
                 OpOutcome::NotRunning => failed(format!(
-                    "{name} was started and has ended already; one that only does something needs RemainAfterExit=yes"
+                    "{name} was started, but has already exited; a oneshot unit needs RemainAfterExit=yes"
                 )),
                 outcome => outcome,
             },
@@ -205,7 +205,7 @@ impl Operation<'_> {
             false => self.control.run_job(Job::Stop, &[name], self.control.time_left()).await?,
         };
         let why = match finished.ending {
-            Ending::Exited(0) => "systemctl stop said that it was done".to_owned(),
+            Ending::Exited(0) => "systemctl stop reported success".to_owned(),
             Ending::Exited(_) | Ending::Signalled(_) => format!("systemctl stop failed{}", said(&finished)),
             Ending::TimedOut { .. } => self.overdue(),
             Ending::Cancelled => return Ok(OpOutcome::Cancelled),
@@ -218,10 +218,10 @@ impl Operation<'_> {
         let stage = format!("{why}; KILL sent to {}", left.join(", "));
         let (left, leftovers) = self.await_stopped(units, KILL_WAIT).await?;
         if left.is_empty() {
-            *remark = Some(format!("{stage}: they ended"));
+            *remark = Some(format!("{stage}: they exited"));
             return self.end_leftovers(units, leftovers, remark).await;
         }
-        Ok(failed(format!("may still be active. {stage}; still there: {}", left.join(", "))))
+        Ok(failed(format!("may still be active. {stage}; still running: {}", left.join(", "))))
     }
 
     /// Ends the processes that stopped units have left: waits briefly, then sends TERM, then KILL (R-TAKE-8).
@@ -246,7 +246,7 @@ impl Operation<'_> {
         }
         let told = stages.join("; ");
         if !left.is_empty() {
-            return Ok(failed(format!("may still be active. {told}; still there: {}", census::names(&left))));
+            return Ok(failed(format!("may still be active. {told}; still running: {}", census::names(&left))));
         }
         if !told.is_empty() {
             *remark = Some(told);
@@ -267,7 +267,7 @@ impl Operation<'_> {
     }
 
     fn overdue(&self) -> String {
-        format!("{} of {} did not end within {}", self.request.action, self.service.name, span(self.request.timeout))
+        format!("{} of {} did not finish within {}", self.request.action, self.service.name, span(self.request.timeout))
     }
 }
 

@@ -125,7 +125,7 @@ fn what_the_kernel_itself_uses_is_taken_from_it() {
         assert!(shell(&format!("mount {} {}", inner.0, there.display())));
         let done = site.result(order(OpAction::Stop)).await;
         assert_eq!((done.outcome, shown(&here), shown(&there)), (OpOutcome::Ok, 0, 0));
-        assert!(done.remark.is_some_and(|told| told.contains("taken away")));
+        assert!(done.remark.is_some_and(|told| told.contains("detached")));
         std::mem::forget(inner);
     });
 }
@@ -152,10 +152,10 @@ fn who_cannot_be_ended_is_named() {
     in_own_mounts(async {
         let mounted = Mounted::in_memory().await;
         let here = &mounted.here;
-        // This process itself, which is never ended.
+        // This process itself, which Hearth never kills.
         let file = std::fs::File::create(here.join("file")).expect("a file");
         let said = message(mounted.site.run(within(mounted.order(OpAction::Stop), Duration::from_secs(1))).await);
-        assert!(said.contains("here is busy") && said.contains("which is never ended"), "{said}");
+        assert!(said.contains("here is busy") && said.contains("which Hearth never kills"), "{said}");
         drop(file);
         assert_eq!(mounted.run(OpAction::Stop).await, OpOutcome::Ok);
     });
@@ -174,7 +174,7 @@ fn who_works_on_the_disk_itself_is_left_alone_and_named() {
         let check = Holder::of(Path::new("/"), &format!("exec python3 -c '{open}'")).await;
         eventually("it has the disk", || !mounted.is_free()).await;
         let said = message(mounted.site.run(within(mounted.order(OpAction::Stop), Duration::from_secs(1))).await);
-        assert!(said.contains("python3") && said.contains("works on the disk itself"), "{said}");
+        assert!(said.contains("python3") && said.contains("uses the block device directly"), "{said}");
         assert!(check.is_alive());
         drop(check);
         assert_eq!(mounted.run(OpAction::Stop).await, OpOutcome::Ok);
@@ -228,6 +228,6 @@ fn a_disk_in_a_file_is_taken_from_what_was_unmounted_lazily() {
         assert!(shell(&format!("truncate -s 1M {0}/image && losetup -f {0}/image && umount -l {0}", here.display())));
         let done = mounted.stop().await;
         assert_eq!((done.outcome, mounted.is_free()), (OpOutcome::Ok, true));
-        assert!(done.remark.is_some_and(|told| told.contains("taken away")));
+        assert!(done.remark.is_some_and(|told| told.contains("detached")));
     });
 }

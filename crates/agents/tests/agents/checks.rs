@@ -59,15 +59,15 @@ async fn a_server_that_hangs_is_found_out_in_a_bounded_time() {
     assert_eq!(site.run(order(OpAction::Probe)).await, OpOutcome::Ok, "the next daemon goes on with it");
     assert_eq!(site.run(order(OpAction::Monitor)).await, OpOutcome::Ok);
     let wrong = site.run(check(OpAction::Monitor, &[&url, "fine"])).await;
-    assert!(says(&wrong, "answers without `fine`"), "{wrong:?}");
+    assert!(says(&wrong, "responded without the expected text `fine`"), "{wrong:?}");
     answers.store(false, Ordering::SeqCst);
     let before = (Instant::now(), asked.load(Ordering::SeqCst));
     let hung = site.run(order(OpAction::Monitor)).await;
-    assert!(says(&hung, "does not answer within 500 ms"), "{hung:?}");
+    assert!(says(&hung, "did not respond within 500 ms"), "{hung:?}");
     assert_eq!(asked.load(Ordering::SeqCst), before.1 + 2, "one lost answer is no failure");
     assert!(before.0.elapsed() < Duration::from_secs(10), "{:?}", before.0.elapsed());
     let started = site.run(order(OpAction::Start)).await;
-    assert!(says(&started, "no good answer within 1500 ms"), "{started:?}");
+    assert!(says(&started, "did not pass within 1500 ms"), "{started:?}");
     assert_eq!(site.run(order(OpAction::Stop)).await, OpOutcome::Ok);
     assert_eq!(site.run(order(OpAction::Probe)).await, OpOutcome::NotRunning);
 }
@@ -94,7 +94,7 @@ async fn unusual_responses_do_not_restart_a_healthy_web_server() {
 async fn an_error_status_or_a_missing_tls_handshake_fails_the_check() {
     let site = Site::new();
     let server = web("HTTP/1.1 503 Busy\r\n\r\n", Arc::new(AtomicBool::new(true)), Arc::default()).await;
-    for (scheme, reason) in [("http", "answers with HTTP status 503"), ("https", "does not use TLS")] {
+    for (scheme, reason) in [("http", "responded with HTTP status 503"), ("https", "does not use TLS")] {
         let url = format!("{scheme}://{server}/");
         let outcome = site.run(check(OpAction::Monitor, &[&url])).await;
         assert!(says(&outcome, &url) && says(&outcome, reason), "{outcome:?}");
@@ -121,5 +121,5 @@ async fn a_port_and_a_program_can_be_asked() {
     let mut slow = check(OpAction::Monitor, &["sleep", "600"]);
     slow.timeout = Duration::from_millis(900);
     let late = site.run(slow).await;
-    assert!(says(&late, "sleep did not end within 200 ms"), "{late:?}");
+    assert!(says(&late, "sleep did not finish within 200 ms"), "{late:?}");
 }

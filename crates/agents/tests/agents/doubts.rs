@@ -54,7 +54,7 @@ async fn a_start_that_did_nothing_passes_for_a_service_that_runs() {
     site.init("off", "[ $1 != status ] || exit 3");
     for order in [heartbeat(OpAction::Start, "off", &[]), lsb(OpAction::Start, "off")] {
         let said = message(site.run(order).await);
-        assert!(said.contains("said that it was done, and it does not run"), "{said}");
+        assert!(said.contains("start reported success, but the service is not running"), "{said}");
     }
 }
 
@@ -151,7 +151,7 @@ async fn a_masked_unit_passes_for_a_service_that_runs() {
     std::fs::write(site.file("web.service"), "LoadState=masked\nActiveState=inactive\n").expect("a unit");
     assert_eq!(site.run(lsb(OpAction::Probe, "web")).await, OpOutcome::NotRunning);
     let said = message(site.run(lsb(OpAction::Start, "web")).await);
-    assert!(said.contains("does not run") && said.contains("systemctl unmask"), "{said}");
+    assert!(said.contains("is not running") && said.contains("systemctl unmask"), "{said}");
 }
 
 /// Harm: the script's stop returns at once, and the database that is part of its unit is killed in its last checkpoint.

@@ -115,7 +115,10 @@ async fn nobody_takes_over_because_a_machine_that_goes_off_slowly_is_called_on()
     // The first look still sees it running.
     let script = "[ $action = status ] && code=$([ $(grep -c status $SITE/told) = 1 ] && echo 0 || echo 2)";
     let (site, device) = agent("", POWER, script, &[]);
-    assert_eq!(run(&asked(device).await, FenceTask::Off, "b", LONG).await, Ok("its status says off".into()));
+    assert_eq!(
+        run(&asked(device).await, FenceTask::Off, "b", LONG).await,
+        Ok("the device reports that the node is off".into())
+    );
     assert_eq!(content(&site, "told").split_whitespace().collect::<Vec<_>>(), ["off", "status", "status"]);
 }
 
@@ -128,7 +131,7 @@ async fn two_owners_because_an_agent_that_named_an_error_exited_with_0() {
     std::fs::write(site.path().join("status"), "1").unwrap();
     for task in [FenceTask::Off, FenceTask::Reboot] {
         let said = run(&device, task, "b", LONG).await.unwrap_err();
-        assert!(said.ends_with("exited with 0, but it said: ERROR: Unable to connect"), "{said}");
+        assert!(said.ends_with("exited with 0, but reported: ERROR: Unable to connect"), "{said}");
     }
     // What it says of the machine counts for more than what it says of itself.
     std::fs::write(site.path().join("status"), "2").unwrap();
@@ -140,7 +143,7 @@ async fn a_device_that_hangs_is_given_up_and_its_processes_are_ended() {
     let (_site, agent) = device(Way::Agent, "sleep 1000", &[], None);
     let began = Instant::now();
     let said = run(&agent, FenceTask::Reboot, "b", Duration::from_millis(300)).await.unwrap_err();
-    assert!(said.contains("did not end within 300 ms"), "{said}");
+    assert!(said.contains("did not finish within 300 ms"), "{said}");
     assert!(began.elapsed() < Duration::from_secs(10));
 }
 
@@ -155,7 +158,7 @@ async fn a_plugin_is_told_by_its_environment_and_two_words() {
     assert!(run(&plugin, FenceTask::On, "b", LONG).await.is_ok());
     assert_eq!(content(&site, "told").lines().last(), Some("on b 2 a,b"));
     let said = run(&plugin, FenceTask::Check, "c", LONG).await.unwrap_err();
-    assert!(said.contains("gethosts does not name c"), "{said}");
+    assert!(said.contains("gethosts does not list c"), "{said}");
 }
 
 #[tokio::test]
@@ -184,7 +187,7 @@ async fn never_fenced_because_an_agent_without_reboot_was_told_to() {
     assert!(said.contains("b stays off"), "{said}");
     assert_eq!(content(&site, "told"), "off\nstatus\n");
     let said = run(&device, FenceTask::Check, "b", LONG).await.unwrap();
-    assert!(said.contains("it knows no reboot, so b would stay off"), "{said}");
+    assert!(said.contains("the agent does not support reboot, so b would stay off"), "{said}");
 }
 
 /// R-MEM-8. Harm: a machine that boots is given up, by a device that fails or that knows only of keys to disks.
@@ -209,10 +212,10 @@ async fn two_owners_because_a_short_cut_of_the_power_was_taken_for_off() {
     let device = asked(device).await;
     std::fs::write(site.path().join("status"), "0").unwrap();
     let said = run(&device, FenceTask::Reboot, "b", SHORT).await.unwrap_err();
-    assert!(said.contains("its status says that b is on"), "{said}");
+    assert!(said.contains("the device reports that b is on"), "{said}");
     std::fs::write(site.path().join("status"), "2").unwrap();
     let said = run(&device, FenceTask::Reboot, "b", LONG).await.unwrap();
-    assert!(said.contains("switched on again"), "{said}");
+    assert!(said.contains("powered on again"), "{said}");
     assert_eq!(content(&site, "told").lines().last(), Some("on method=cycle"));
 }
 
@@ -221,7 +224,7 @@ async fn two_owners_because_a_reboot_that_did_nothing_was_believed() {
     // R-PAIR-1
     let (site, device) = agent("", POWER, "", &[]);
     let said = run(&asked(device).await, FenceTask::Reboot, "b", SHORT).await.unwrap_err();
-    assert!(said.contains("its status says that b is on"), "{said}");
+    assert!(said.contains("the device reports that b is on"), "{said}");
     assert!(!content(&site, "told").contains("reboot"));
     // The library of fence-agents looks by itself.
     let (site, device) = agent("<parameter name='power_timeout'/>", POWER, "", &[]);
@@ -240,7 +243,7 @@ async fn two_owners_because_a_key_that_was_never_registered_was_taken_away() {
     let device = asked(device).await;
     let anew = || Device { shown: Arc::default(), ..device.clone() };
     let said = run(&anew(), FenceTask::Off, "b", LONG).await.unwrap_err();
-    assert!(said.contains("b has no key on its disks"), "{said}");
+    assert!(said.contains("b has no key registered"), "{said}");
     assert!(run(&anew(), FenceTask::Check, "b", LONG).await.is_err(), "it is said beforehand");
     std::fs::write(site.path().join("key"), "").unwrap();
     assert!(run(&anew(), FenceTask::Check, "b", LONG).await.is_ok());
@@ -296,14 +299,19 @@ async fn what_would_fail_at_night_is_said_when_a_device_is_checked() {
     let parameters = "<parameter name='ip' required='1' obsoletes='ipaddr'/><parameter name='login' required='1'/>";
     let (_site, device) = agent(parameters, POWER, "", &[("ipaddr", "10.0.0.9"), ("passwrod", "x")]);
     let said = run(&asked(device).await, FenceTask::Check, "b", LONG).await.unwrap();
-    assert_eq!(said, "monitor is confirmed; it knows no parameter `passwrod`; it demands `login`");
+    assert_eq!(
+        said,
+        "monitor is confirmed; the agent has no parameter `passwrod`; the agent requires the parameter `login`"
+    );
 }
 
 #[tokio::test]
 async fn a_machine_in_good_health_was_turned_off_because_its_switch_took_a_question_for_an_order() {
     let script = "while read l; do case $l in action=monitor) exit 0;; esac; done; echo off >>$SITE/told";
     let (site, device) = device(Way::Agent, script, &[], None);
-    assert!(manual(&device.program, LONG).await.unwrap_err().contains("does not speak of metadata"));
+    assert!(
+        manual(&device.program, LONG).await.unwrap_err().contains("does not appear to support the metadata action")
+    );
     assert_eq!(content(&site, "told"), "");
 }
 
@@ -317,7 +325,7 @@ async fn nobody_takes_over_because_a_dead_machine_could_not_be_switched_on_again
     let device = asked(device).await;
     std::fs::write(site.path().join("status"), "2").unwrap();
     let said = run(&device, FenceTask::Reboot, "b", LONG).await.unwrap();
-    assert!(said.starts_with("its status says off"), "{said}");
+    assert!(said.starts_with("the device reports that the node is off"), "{said}");
     std::fs::write(site.path().join("status"), "0").unwrap();
     assert!(run(&device, FenceTask::Reboot, "b", SHORT).await.is_err());
 }
@@ -329,9 +337,9 @@ async fn nobody_takes_over_because_an_agent_hangs_when_all_is_done() {
         let (_site, device) = agent(parameters, POWER, script, &[]);
         let device = asked(device).await;
         let said = run(&device, FenceTask::Reboot, "b", SHORT).await.unwrap_err();
-        assert!(said.contains("did not end within 2 s"), "{said}");
+        assert!(said.contains("did not finish within 2 s"), "{said}");
         let said = run(&device, FenceTask::Reboot, "b", SHORT).await.unwrap();
-        assert_eq!(said, "its status says off, and it was switched on again");
+        assert_eq!(said, "the device reports that the node is off, and the node was powered on again");
     }
     // Of one whose machine goes on nothing is believed.
     let (_site, device) = agent("", POWER, "[ $action = off ] && sleep 1000", &[]);
@@ -347,7 +355,7 @@ async fn two_owners_because_a_port_of_nobody_was_off_already() {
     let library = "case $action in status) code=2;; off) echo 'Success: Already OFF';; *) echo Success;; esac";
     let (site, device) = agent("<parameter name='power_timeout'/>", POWER, library, &[]);
     let device = asked(device).await;
-    assert!(run(&device, FenceTask::Check, "b", LONG).await.unwrap().contains("it calls b off at this moment"));
+    assert!(run(&device, FenceTask::Check, "b", LONG).await.unwrap().contains("the device reports that b is off"));
     assert!(device.shown.called_off.load(Ordering::Relaxed));
     // It was heard since.
     let device = Device { shown: Arc::new(Shown { misled: true.into(), ..Shown::default() }), ..device };
@@ -368,7 +376,7 @@ async fn megabytes_of_words_cost_nothing_but_their_time() {
     let script = format!("{talks}; {talks} >&2; [ $action = status ] && code=2; [ $action = on ] && code=1");
     let (_site, device) = agent("", POWER, &script, &[]);
     let device = asked(device).await;
-    assert_eq!(run(&device, FenceTask::Off, "b", LONG).await, Ok("its status says off".into()));
+    assert_eq!(run(&device, FenceTask::Off, "b", LONG).await, Ok("the device reports that the node is off".into()));
     assert!(run(&device, FenceTask::On, "b", LONG).await.unwrap_err().len() < 400);
 }
 
@@ -381,7 +389,7 @@ async fn a_device_without_a_host_list_fences_only_the_nodes_that_it_confirms() {
         "case $action$machine in list*) echo 'b,uuid'; echo 'cc,';; statusplug=b) code=2;; status*) code=1;; esac";
     for (parameters, actions, node, refusal) in [
         (plug, &*listing, "b", None),
-        (plug, &listing, "c", Some("list does not name c")),
+        (plug, &listing, "c", Some("list does not list c")),
         (plug, POWER, "b", None),
         (plug, POWER, "c", Some("status of c exited with 1")),
         (&fixed, POWER, "b", Some("always controls the same machine")),

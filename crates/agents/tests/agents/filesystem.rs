@@ -70,7 +70,7 @@ fn what_is_in_the_way_is_named() {
         assert!(said.contains("cannot be a mount point"), "{said}");
         assert!(shell(&format!("mount -t ramfs another {}", here.display())));
         let said = message(site.run(filesystem(OpAction::Start, "tmpfs", &here, "tmpfs", "")).await);
-        assert!(said.contains("taken by another (ramfs)"), "{said}");
+        assert!(said.contains("in use by another (ramfs)"), "{said}");
         let stop = filesystem(OpAction::Stop, "tmpfs", &here, "tmpfs", "");
         assert_eq!(site.run(stop).await, OpOutcome::Ok, "what is not ours stays");
         assert!(shell(&format!("grep -q ' {} .* ramfs another ' /proc/self/mountinfo", here.display())));
@@ -103,7 +103,7 @@ fn a_disk_is_mounted_at_one_place_only() {
         );
         assert!(shell(&format!("mount -o remount,ro {}", here.display())));
         let said = message(site.run(filesystem(OpAction::Monitor, &disk.0, &here, "ext4", "")).await);
-        assert!(said.contains("turned read-only"), "{said}");
+        assert!(said.contains("became read-only"), "{said}");
         assert_eq!(site.run(filesystem(OpAction::Probe, &disk.0, &here, "ext4", "")).await, OpOutcome::Ok);
         assert_eq!(site.run(filesystem(OpAction::Stop, &disk.0, &here, "ext4", "")).await, OpOutcome::Ok);
     });

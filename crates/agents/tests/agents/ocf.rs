@@ -81,10 +81,10 @@ async fn exit_codes_are_judged_by_the_list_of_ocf_and_told_with_the_agents_reaso
     }
     fs::write(site.file("code"), "7").expect("a code");
     let said = message(site.run(agent(OpAction::Monitor, "coded", &[])).await);
-    assert_eq!(said, "it is not running: disk is full");
+    assert_eq!(said, "the service is not running: disk is full");
     fs::write(site.file("code"), "5").expect("a code");
     let said = message(site.run(agent(OpAction::Start, "coded", &[])).await);
-    assert_eq!(said, "ocf:site:coded start exited with 5 (something that it needs is not installed): disk is full");
+    assert_eq!(said, "ocf:site:coded start exited with 5 (a required component is not installed): disk is full");
 }
 
 /// Harm: a database that needs 90 s to read its journal is killed after the 60 s that were meant for small scripts, on one

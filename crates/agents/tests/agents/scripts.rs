@@ -149,7 +149,7 @@ async fn a_hanging_start_is_ended_with_all_its_children() {
     site.script("hangs", "[ $1 = status ] && exit; echo waiting for the moon; sleep 600 & (sleep 600; :) ; wait");
     let began = Instant::now();
     let said = message(site.run(within(heartbeat(OpAction::Start, "hangs", &[]), Duration::from_millis(300))).await);
-    assert!(said.contains("did not end within") && said.contains("waiting for the moon"), "{said}");
+    assert!(said.contains("did not finish within") && said.contains("waiting for the moon"), "{said}");
     assert!(began.elapsed() < Duration::from_secs(3), "TERM was enough: {:?}", began.elapsed());
     assert_eq!(site.left(), []);
 }
@@ -211,7 +211,7 @@ esac"#;
     let stopped = site.result(heartbeat(OpAction::Stop, "clings", &[])).await;
     assert_eq!(stopped.outcome, OpOutcome::Ok);
     let remark = stopped.remark.expect("it is told what its stop did not do");
-    assert!(remark.contains("asked 4 times") && remark.contains("SIGTERM sent to sleep"), "{remark}");
+    assert!(remark.contains("tried 4 times") && remark.contains("SIGTERM sent to sleep"), "{remark}");
     assert_eq!(site.content("tries").lines().count(), 4, "a few tries, with pauses");
     assert_eq!(site.left(), []);
 }
@@ -234,10 +234,10 @@ esac"#;
         "times within 1 s",
         "the disk is busy",
         "SIGTERM sent to sleep",
-        "not all ended within 5 s",
+        "not all exited within 5 s",
         "SIGKILL sent to sleep",
-        "they ended",
-        "status still says running",
+        "they exited",
+        "still reports that it is running",
     ] {
         assert!(said.contains(part), "{part} is missing in: {said}");
     }
@@ -323,7 +323,7 @@ async fn a_start_after_the_end_of_its_right_does_nothing() {
     let mut start = heartbeat(OpAction::Start, "plain", &[]);
     start.not_after = Some(Timestamp(1));
     let said = message(site.run(start).await);
-    assert!(said.contains("the right to start it ended"), "{said}");
+    assert!(said.contains("this node's lease expired"), "{said}");
     assert_eq!(site.content("calls"), "");
 }
 

@@ -59,7 +59,7 @@ esac"#;
     let site = Site::new();
     site.script("service", late);
     let said = message(site.run(within(order(OpAction::Start), Duration::from_millis(500))).await);
-    assert!(said.contains("start did not end within"), "{said}");
+    assert!(said.contains("start did not finish within"), "{said}");
     assert!(!lives(pid(&site)), "it is ended whole");
     std::fs::write(site.file("go"), "").expect("a file");
 

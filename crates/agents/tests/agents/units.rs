@@ -82,7 +82,7 @@ async fn what_became_of_a_unit_is_told_in_words() {
     ]);
     assert_eq!(site.run(unit(OpAction::Probe, "systemd:web")).await, OpOutcome::NotRunning);
     for (name, action, wanted) in [
-        ("systemd:web", OpAction::Monitor, "web.service failed: its main process was ended by signal 9"),
+        ("systemd:web", OpAction::Monitor, "web.service failed: its main process was killed by signal 9"),
         (
             "systemd:db",
             OpAction::Monitor,
@@ -143,7 +143,7 @@ async fn an_init_script_runs_nothing_once_all_that_its_unit_starts_is_dead() {
     fs::write(site.file("db@b.service"), "LoadState=loaded\nActiveState=inactive\n").expect("a unit");
     for action in [OpAction::Monitor, OpAction::Start] {
         let said = message(site.run(lsb(action, "db")).await);
-        let wanted = "db@a.service, which db starts, failed: its main process was ended by signal 9";
+        let wanted = "db@a.service, which db starts, failed: its main process was killed by signal 9";
         assert!(said.contains(wanted), "{action}: {said}");
     }
 }

@@ -36,12 +36,12 @@ impl Crm<'_> {
         // The nodes share this file, so a program that one of them lacks must not keep that node from starting.
         if let Some(why) = self.environment.not_a_program(&path.text) {
             let missing = warning("no-alert-script", path.at.clone(), format!("`{}` {why}", path.text));
-            self.report.push(missing.help("install it on every node: alerts from this node will fail"));
+            self.report.push(missing.help("install it on every node; until then, alerts from this node will fail"));
         }
         let alerts = &mut self.file.cluster.alerts;
         alerts.scripts.push(AlertScript { program: path.text.clone(), recipients });
         if alerts.receivers().count() > RECEIVERS_MAX {
-            let title = format!("more than {RECEIVERS_MAX} recipients of alerts");
+            let title = format!("more than {RECEIVERS_MAX} alert recipients");
             self.refuse("too-many-recipients", keyword, title, "use a mailing list, or a script that notifies several");
         }
     }

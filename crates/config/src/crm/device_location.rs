@@ -32,12 +32,17 @@ impl Crm<'_> {
             number if matches!(number, "inf" | "infinity" | "+inf" | "+infinity") || number.parse::<i64>().is_ok() => {
                 self.note_preference(device, score)
             }
-            _ => self.refuse("bad-crm", score, format!("`{}` is no score", score.text), "write -inf: and the machine"),
+            _ => self.refuse(
+                "bad-crm",
+                score,
+                format!("`{}` is not a valid score", score.text),
+                "write -inf: followed by the node",
+            ),
         }
     }
 
     fn note_preference(&mut self, device: &Name, at: &Name) {
-        let title = format!("`location`: whoever needs `{}` uses it, wherever it would be", device.text);
+        let title = format!("this `location` has no effect: any node that needs `{}` uses it directly", device.text);
         self.report.push(note("replaced", at.at.clone(), title));
     }
 

@@ -26,7 +26,7 @@ pub(crate) use resources::{resources, runs_something};
 pub(crate) use shared::graph_source;
 pub use shared::{crm_digest, other_device, with_devices_of, without_devices};
 
-const PAIR: &str = "write NAME=VALUE without blanks around `=`, and quotes around a value with blanks";
+const PAIR: &str = "write NAME=VALUE without spaces around `=`, and quote a value that contains spaces";
 
 struct Crm<'a> {
     environment: &'a dyn Environment,
@@ -123,8 +123,8 @@ impl Crm<'_> {
         let [name, id, class, rest @ ..] = definition else { return };
         let Some((_, kind)) = class.text.split_once(':').filter(|_| resources::is_device(&class.text)) else { return };
         if self.devices.contains_key(&id.text) || self.file.stonith.iter().any(|it| it.device.name == id.text) {
-            let title = format!("there is a fence device `{}` already", id.text);
-            return self.refuse("duplicate-crm", id, title, "give one of the two another name");
+            let title = format!("the fence device `{}` is already defined", id.text);
+            return self.refuse("duplicate-crm", id, title, "rename one of them");
         }
         self.refused.insert(id.text.clone());
         let Some((list, decided)) = self.sections(rest) else { return };
@@ -188,18 +188,18 @@ impl Crm<'_> {
                 (_, Some(_)) => {}
                 ("params" | "meta", None) => {
                     let (title, help) = match nearest(&token.text, ["params"].into_iter()) {
-                        Some(_) => ("this word is not `params`", "write: params"),
-                        None => ("this word is no parameter", PAIR),
+                        Some(_) => ("expected `params` here", "write: params"),
+                        None => ("expected a parameter here", PAIR),
                     };
                     self.refuse("bad-stonith", token, title.to_owned(), help);
                     return None;
                 }
-                (_, None) => self.report.push(refusal(token.at.clone(), "this word has no value").help(PAIR)),
+                (_, None) => self.report.push(refusal(token.at.clone(), "this parameter has no value").help(PAIR)),
             }
         }
         if let Some(at) = operations {
-            let title =
-                "`op` of a fence device: each is asked at the start and every hour, for `timeout fence` at most";
+            let title = "`op` has no effect on a fence device: each device is checked at startup and every hour, \
+                within `timeout fence`";
             self.report.push(note("replaced", at.at.clone(), title));
         }
         let decided = list.iter().any(|(key, ..)| matches!(key.as_str(), "action" | "pcmk_reboot_action"));
@@ -238,7 +238,7 @@ impl Crm<'_> {
         let nodes = &self.file.cluster.nodes;
         let known = nodes.contains(&NodeName::new(name));
         if !known && !self.report.counts("unknown-node") {
-            let wrong = error("unknown-node", named.at.clone(), format!("no `node` line of ha.cf names `{name}`"));
+            let wrong = error("unknown-node", named.at.clone(), format!("no `node` line in ha.cf lists `{name}`"));
             let names = nodes.iter().map(NodeName::as_str);
             let all = names.clone().collect::<Vec<_>>().join(" ");
             self.report.push(wrong.help(format!("nodes are: {all}")).nearest(name, names));
@@ -248,7 +248,7 @@ impl Crm<'_> {
 
     /// A device that runs everywhere: so does each.
     fn clone_of(&mut self, at: &Name, rest: &[Name]) {
-        let title = format!("`clone`: every machine can use `{}` already", rest[1].text);
+        let title = format!("`clone` has no effect: every node can already use `{}`", rest[1].text);
         self.report.push(note("replaced", at.at.clone(), title));
         for token in rest[2..].iter().filter(|token| !matches!(&*token.text, "meta" | "params")) {
             // The digest of a file in use must not change, so only the primitive can disable its device.
@@ -272,13 +272,13 @@ impl Crm<'_> {
             at += name.len() + 1;
             if name.is_empty() {
                 let title = format!("`{}`: a name is missing", token.text);
-                self.refuse("bad-crm", token, title, "devices that must all work: DEVICE,DEVICE without blanks");
+                self.refuse("bad-crm", token, title, "to require several devices, write DEVICE,DEVICE without spaces");
                 return None;
             }
             let position = self.device(&Name { text: name.to_owned(), at: span })?;
             if level.contains(&position) {
-                let title = format!("`{name}` stands twice in `{}`", token.text);
-                self.refuse("bad-crm", token, title, "name each device once: every power supply has one of its own");
+                let title = format!("`{name}` appears twice in `{}`", token.text);
+                self.refuse("bad-crm", token, title, "list each device once; each power supply needs its own device");
                 return None;
             }
             level.push(position);
@@ -315,10 +315,10 @@ impl Crm<'_> {
             let nodes: BTreeSet<NodeName> = target.clone().map_or_else(|| covered.collect(), |node| [node].into());
             let missing = devices().find_map(|device| {
                 let node = nodes.iter().find(|node| !device.targets.contains_key(*node))?;
-                Some(format!("`{}` does not turn `{node}` off", device.name))
+                Some(format!("`{}` is not configured to fence `{node}`", device.name))
             });
             if let Some(title) = missing {
-                return self.refuse("no-target", token, title, "add the machine to its pcmk_host_list");
+                return self.refuse("no-target", token, title, "add the node to the device's pcmk_host_list");
             }
             nodes.into_iter().for_each(|node| order.entry(node).or_default().push(level.clone()));
         }
@@ -335,7 +335,7 @@ impl Crm<'_> {
         let Lookup::Found(row) = Context::Property.lookup(name, value) else { return };
         match (row.names[0], row.support) {
             ("stonith-enabled", _) if boolean(value) == Some(false) && !self.devices.is_empty() => {
-                let title = format!("`{name}=false` beside fence devices");
+                let title = format!("`{name}=false` conflicts with the configured fence devices");
                 self.refuse("unsupported-crm", token, title, "remove the devices, or the property");
             }
             ("stonith-action", Support::Obeyed { .. }) => self.all_stay_off(token),
@@ -358,11 +358,11 @@ impl Crm<'_> {
     fn timeout(&mut self, at: &Name, text: &str) {
         match span::parse(text).filter(|(value, _)| !value.is_zero()) {
             Some(_) if self.file.fence_timeout => {
-                let title = "`timeout fence` of ha.cf says the same".to_owned();
+                let title = "this timeout is already set by `timeout fence` in ha.cf".to_owned();
                 self.refuse("two-timeouts", at, title, "remove one of the two");
             }
             Some((value, _)) => (self.file.cluster.fencing.timeout, self.file.stonith_timeout) = (value, true),
-            None => self.refuse("bad-time", at, format!("`{text}` is not a span of time"), "write 20s"),
+            None => self.refuse("bad-time", at, format!("`{text}` is not a valid duration"), "write 20s"),
         }
     }
 }

@@ -158,7 +158,7 @@ fn stands_in_both(unit: &Unit, specs: &[ResourceSpec], beside: &[GroupSpec], rep
     for (spec, member) in specs.iter().zip(&unit.members) {
         let same = |other: &&ResourceSpec| other.id == spec.id || !other.owns.is_disjoint(&spec.owns);
         let Some(other) = beside.iter().flat_map(|group| &group.resources).find(same) else { continue };
-        let title = format!("`{}` is in haresources already, as `{}`", member.id.text, other.id);
+        let title = format!("`{}` is already defined in haresources, as `{}`", member.id.text, other.id);
         report.push(error("owned-twice", member.id.at.clone(), title).help("remove one of the two"));
     }
 }
@@ -177,8 +177,8 @@ fn unknown_nodes(model: &Model, nodes: Nodes<'_>, report: &mut Report) {
             if nodes.all.contains(&NodeName::new(&name.text)) || report.counts("no-node") {
                 continue;
             }
-            let title = format!("`{}` is not a `node` of ha.cf", name.text);
-            let told = warning("no-node", name.at.clone(), title).label("this wish means nothing");
+            let title = format!("`{}` is not a node in ha.cf", name.text);
+            let told = warning("no-node", name.at.clone(), title).label("this constraint has no effect");
             report.push(told.nearest(&name.text, nodes.all.iter().map(NodeName::as_str)));
         }
     }

@@ -19,7 +19,7 @@ impl Reader<'_> {
         let Some(program) = self.alert_program(script) else { return };
         if script.text == MAIL_TO {
             if recipients.is_empty() {
-                let wrong = error("bad-alert", script.span.clone(), "whom `MailTo` is to mail is not said");
+                let wrong = error("bad-alert", script.span.clone(), "`MailTo` needs a recipient");
                 return self.report.push(wrong.help("write: alert MailTo ADDRESS"));
             }
             if let Some(wrong) = recipients.iter().find(|word| word.text.starts_with('-')) {
@@ -28,16 +28,15 @@ impl Reader<'_> {
         }
         if self.file.cluster.alerts.scripts.iter().any(|known| known.program == program) {
             let told =
-                warning("alert-twice", script.span.clone(), format!("`{}` stands in two `alert` lines", script.text));
-            self.report.push(told.label("again").help("it is run for each line: write all recipients into one"));
+                warning("alert-twice", script.span.clone(), format!("`{}` appears in two `alert` lines", script.text));
+            self.report.push(told.label("again").help("it runs once for each line: list all recipients in one line"));
         }
         let recipients = recipients.iter().map(|word| word.text.to_owned()).collect();
         self.file.cluster.alerts.scripts.push(AlertScript { program, recipients });
         if self.file.cluster.alerts.receivers().count() > RECEIVERS_MAX {
-            let title = format!("more than {RECEIVERS_MAX} recipients of alerts");
+            let title = format!("more than {RECEIVERS_MAX} alert recipients");
             let wrong = error("too-many-recipients", name.span.clone(), title);
-            self.report
-                .push(wrong.help("write one address that stands for many: a mailing list, a script of your own"));
+            self.report.push(wrong.help("use a mailing list, or a script that notifies several"));
         }
     }
 
@@ -45,14 +44,13 @@ impl Reader<'_> {
         if script.text == MAIL_TO {
             let found = self.environment.script(MAIL_TO);
             if found.is_none() {
-                let wrong = error("no-alert-script", script.span.clone(), "the script `MailTo` is nowhere");
-                self.report
-                    .push(wrong.help("install the agents of hearth (resource.d), or write the path of a script"));
+                let wrong = error("no-alert-script", script.span.clone(), "the script `MailTo` was not found");
+                self.report.push(wrong.help("install Hearth's agents (resource.d), or write the path of a script"));
             }
             return found.map(|(_, path)| path);
         }
         if !script.text.starts_with('/') {
-            let wrong = error("bad-alert", script.span.clone(), format!("`{}` is no full path", script.text));
+            let wrong = error("bad-alert", script.span.clone(), format!("`{}` is not an absolute path", script.text));
             self.report.push(wrong.help("write: alert /PATH/OF/A/SCRIPT [RECIPIENT...], or: alert MailTo ADDRESS"));
             return None;
         }
@@ -61,7 +59,7 @@ impl Reader<'_> {
             Some(why) => {
                 let wrong = error("no-alert-script", script.span.clone(), format!("`{}` {why}", script.text));
                 self.report.push(
-                    wrong.help("write the path of a script that lies on this machine and may be executed (chmod 755)"),
+                    wrong.help("write the path of a script that exists on this node and is executable (chmod 755)"),
                 );
                 None
             }

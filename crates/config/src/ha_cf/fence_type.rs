@@ -55,7 +55,7 @@ pub(crate) fn fence_program(
         false if base.starts_with("fence_") => FenceKind::Agent,
         false if is_identifier(kind.text) && !kind.text.eq_ignore_ascii_case("disk") => FenceKind::Plugin,
         _ => {
-            let title = format!("`{}` is no type of fence device that hearth can use", kind.text);
+            let title = format!("`{}` is not a supported type of fence device", kind.text);
             let help = "types are fence_NAME (package fence-agents), external/NAME and those of `stonith -L` (package \
                         cluster-glue), and disk";
             report.push(error("bad-stonith-type", kind.span.clone(), title).help(help));
@@ -66,7 +66,7 @@ pub(crate) fn fence_program(
         let package = if way == FenceKind::Agent { "fence-agents" } else { "cluster-glue" };
         let title = format!("there is no program for the fence device `{}`", kind.text);
         report.push(error("no-stonith-program", kind.span.clone(), title).help(match kind.text.starts_with('/') {
-            true => "a program of your own must be there on each node that uses it, and executable".into(),
+            true => "a custom program must be installed and executable on each node that uses it".into(),
             false => format!("install it (package {package}), or write its full path"),
         }));
         return None;

@@ -29,7 +29,7 @@ pub(crate) fn no_address(text: &str) -> Option<String> {
     let parts = parts.iter().map(|part| if part.is_empty() { "0" } else { part }).collect::<Vec<_>>().join(".");
     Some(match parts.parse::<Ipv4Addr>() {
         Ok(meant) => {
-            format!("numbers of an address begin with no zero, some programs read such as octal: write {meant}")
+            format!("some programs read a number with a leading zero as octal: write {meant}")
         }
         Err(_) => String::from("an address has four numbers from 0 to 255"),
     })
@@ -42,9 +42,9 @@ fn no_broadcast(word: &Word<'_>, facts: &crate::InterfaceFacts) -> crate::Compla
         let title = format!("`{name}` has no IPv4 broadcast address");
         return error("no-broadcast", span, title).help("use ucast, or give the interface an IPv4 address");
     }
-    let told =
-        warning("no-broadcast", span, format!("`{name}` has no IPv4 address")).label("used as soon as it has one");
-    told.help("where it never gets one: ucast6 or mcast6")
+    let told = warning("no-broadcast", span, format!("`{name}` has no IPv4 address"))
+        .label("will be used as soon as it has one");
+    told.help("for an IPv6-only interface, use ucast6 or mcast6")
 }
 
 impl Reader<'_> {
@@ -67,7 +67,9 @@ impl Reader<'_> {
                     if !self.environment.is_character_device(word.text) {
                         let (span, title) = (word.span.clone(), format!("`{}` is not a character device", word.text));
                         let wrong = match word.text.starts_with('/') {
-                            true => warning("no-device", span, title).label("used as soon as it is one"),
+                            true => {
+                                warning("no-device", span, title).label("will be used as soon as the device exists")
+                            }
                             false => error("no-device", span, title),
                         };
                         self.report.push(wrong.help("write the full path, such as /dev/ttyS0"));
@@ -97,15 +99,15 @@ impl Reader<'_> {
     fn add(&mut self, word: &Word<'_>, medium: Medium) {
         let media = &mut self.file.cluster.media;
         if media.len() == MOST_MEDIA {
-            let wrong = error("too-many-media", word.span.clone(), format!("more than {MOST_MEDIA} media"));
-            return self.report.push(wrong.help("two or three independent ones are enough: remove the others"));
+            let wrong = error("too-many-media", word.span.clone(), format!("more than {MOST_MEDIA} heartbeat paths"));
+            return self.report.push(wrong.help("two or three independent paths are enough: remove the others"));
         }
         let same = media.iter().any(|known| match (known, &medium) {
             (Medium::Serial { device, .. }, Medium::Serial { device: other, .. }) => device == other,
             (known, medium) => known == medium,
         });
         if same {
-            let wrong = error("duplicate-medium", word.span.clone(), "the same medium stands above already");
+            let wrong = error("duplicate-medium", word.span.clone(), "this heartbeat path is already configured above");
             return self.report.push(wrong.label("again").help("remove one of the two"));
         }
         if matches!(medium, Medium::Serial { .. }) {
@@ -118,7 +120,7 @@ impl Reader<'_> {
     fn add_ping(&mut self, word: &Word<'_>, addresses: Vec<IpAddr>) {
         let (targets, name) = (&mut self.file.cluster.ping_targets, word.text.to_lowercase());
         if targets.iter().any(|target| target.name == name) {
-            let title = format!("the ping node `{name}` stands above already");
+            let title = format!("the ping node `{name}` is already configured above");
             let wrong = error("duplicate-ping", word.span.clone(), title);
             return self.report.push(wrong.label("again").help("remove one of the two"));
         }
@@ -133,7 +135,7 @@ impl Reader<'_> {
     fn ping_group(&mut self, list: &[Word<'_>]) {
         let addresses: Vec<IpAddr> = list[1..].iter().flat_map(|word| self.resolve(word)).collect();
         if list.len() < 2 {
-            let title = format!("the group `{}` has no host", list[0].text);
+            let title = format!("the ping group `{}` has no hosts", list[0].text);
             let wrong = error("empty-value", list[0].span.clone(), title);
             self.report.push(wrong.help("write: ping_group NAME HOST..."));
         }
@@ -174,12 +176,12 @@ impl Reader<'_> {
             return Vec::new();
         }
         if let Some(wrong) = no_address(word.text) {
-            let title = format!("`{}` is no address", word.text);
+            let title = format!("`{}` is not a valid address", word.text);
             self.report.push(error("bad-address", word.span.clone(), title).help(wrong));
             return Vec::new();
         }
         if self.environment.interface(word.text).is_some() {
-            let title = format!("`{}` is an interface, and an address belongs here", word.text);
+            let title = format!("`{}` is an interface, but an address is expected here", word.text);
             self.report.push(
                 error("bad-address", word.span.clone(), title).help("write: ping ADDRESS, or ucast INTERFACE ADDRESS"),
             );
@@ -187,9 +189,10 @@ impl Reader<'_> {
         }
         let bare = word.text.split(['/', ':']).next().unwrap_or("");
         if bare.len() < word.text.len() && bare.parse::<Ipv4Addr>().is_ok() {
-            let title = format!("`{}`: the address alone belongs here", word.text);
+            let title = format!("`{}`: only an address is expected here", word.text);
             let wrong = error("bad-address", word.span.clone(), title);
-            self.report.push(wrong.help(format!("write: {bare}; a port stands above, as `udpport`")).fix(bare));
+            self.report
+                .push(wrong.help(format!("write: {bare}; to set a port, use `udpport` above this line")).fix(bare));
             return Vec::new();
         }
         let (why, found) = match self.environment.resolve(word.text) {
@@ -217,12 +220,12 @@ impl Reader<'_> {
         };
         if interface.text.parse::<IpAddr>().is_ok() && self.environment.interface(host.text).is_some() {
             let fix = format!("{} {}", host.text, interface.text);
-            let wrong = error("bad-ucast", whole(list, name), "the interface stands before the address");
+            let wrong = error("bad-ucast", whole(list, name), "the interface must come before the address");
             return self.report.push(wrong.help(format!("write: {} {fix}", name.text)).fix(fix));
         }
         let facts = self.interface(interface);
         if let Some((_, scope)) = host.text.split_once('%').filter(|(_, scope)| *scope != interface.text) {
-            let title = format!("the peer is on `{scope}`, the line is for `{}`", interface.text);
+            let title = format!("the peer's address is on `{scope}`, but this line is for `{}`", interface.text);
             let wrong = error("wrong-scope", host.span.clone(), title);
             self.report.push(wrong.help("write the same interface twice, or leave out % and what follows"));
         }
@@ -238,18 +241,17 @@ impl Reader<'_> {
                 "peer-is-loopback",
                 host.span.clone(),
                 match bare.text.parse::<IpAddr>() {
-                    Ok(_) => format!("{peer} is this machine itself"),
-                    Err(_) => format!("`{}` resolves to {peer}, which is this machine itself", host.text),
+                    Ok(_) => format!("{peer} is this node's own address"),
+                    Err(_) => format!("`{}` resolves to {peer}, which is this node's own address", host.text),
                 },
             );
-            self.report.push(wrong.help("write the peer's own address, or mend /etc/hosts"));
+            self.report.push(wrong.help("write the peer's address, or correct /etc/hosts"));
         } else if peer.is_loopback() {
-            let wrong =
-                warning("own-name-loopback", host.span.clone(), format!("this machine's name resolves to {peer}"));
+            let wrong = warning("own-name-loopback", host.span.clone(), format!("this node's name resolves to {peer}"));
             self.report.push(
                 wrong
-                    .label("the line carries nothing here")
-                    .help("mend /etc/hosts: the name should stand at the address of the interface"),
+                    .label("this line carries no heartbeats on this node")
+                    .help("correct /etc/hosts: the name should resolve to the address of the interface"),
             );
         } else if let Some(facts) = facts.filter(|facts| !own && !facts.addresses.iter().any(|net| holds(*net, peer))) {
             let nets =
@@ -257,7 +259,7 @@ impl Reader<'_> {
             let wrong = warning(
                 "peer-elsewhere",
                 host.span.clone(),
-                format!("{peer} is in no network of `{}`", interface.text),
+                format!("{peer} is not in any network of `{}`", interface.text),
             );
             self.report.push(wrong.help(format!("`{}` has: {nets}", interface.text)));
         }
@@ -277,22 +279,22 @@ impl Reader<'_> {
         };
         self.interface(interface);
         let Some(port_number) = port.text.parse::<u16>().ok().filter(|port| *port > 0) else {
-            return self.bad(port, "a port is 1 to 65535");
+            return self.bad(port, "a port must be between 1 and 65535");
         };
         let hops = match ttl.text.parse::<u8>() {
             Ok(hops @ 0..=4) => hops,
             // As Heartbeat: the system's own limit, which is one hop for multicast.
             Err(_) if ttl.text == "-1" && name.text == "mcast6" => 1,
-            _ => return self.bad(ttl, "a time to live is 0 to 4"),
+            _ => return self.bad(ttl, "the TTL must be between 0 and 4"),
         };
         if hops == 0 {
-            let wrong = warning("never-leaves", ttl.span.clone(), "packets with 0 hops never leave this machine");
-            self.report.push(wrong.label("no other node hears them").help("write 1 for the network itself").fix("1"));
+            let wrong = warning("never-leaves", ttl.span.clone(), "packets with a TTL of 0 never leave this node");
+            self.report.push(wrong.label("no other node receives them").help("write 1 for the local network").fix("1"));
         }
         let loopback = match own.text {
             "0" => false,
             "1" => true,
-            _ => return self.bad(own, "whether own packets come back: 0 or 1"),
+            _ => return self.bad(own, "multicast loopback must be 0 or 1"),
         };
         let (word, interface, port) = (group, interface.text.to_owned(), port_number);
         let medium = match (name.text, group.text.parse::<Ipv4Addr>(), group.text.parse::<Ipv6Addr>()) {

@@ -99,7 +99,7 @@ pub(crate) fn parse(sources: &Sources, environment: &dyn Environment, report: &m
         let title = format!("{} does not exist", sources.path("ha.cf"));
         report.push(
             error("missing-file", None, title)
-                .help("least that is needed: node NAME NAME, and a medium such as bcast eth0"),
+                .help("it needs at least `node NAME NAME` and a heartbeat path such as `bcast eth0`"),
         );
         return file;
     };
@@ -130,8 +130,8 @@ pub(crate) fn parse(sources: &Sources, environment: &dyn Environment, report: &m
         let Some(name) = reader.name(written, &split[1..]) else { continue };
         let ends = |last: &&Word<'_>| last.text == "\\" || (is_strict && last.text.ends_with('\\'));
         if let Some(last) = split.last().filter(ends) {
-            let wrong = error("continued-line", last.span.clone(), "ha.cf has no continued lines");
-            reader.report.push(wrong.label("goes on in the next line").help("write both lines as one"));
+            let wrong = error("continued-line", last.span.clone(), "ha.cf does not support line continuation");
+            reader.report.push(wrong.label("tries to continue the line").help("write both lines as one"));
             reader.in_device = true;
             continue;
         }
@@ -148,8 +148,8 @@ pub(crate) fn parse(sources: &Sources, environment: &dyn Environment, report: &m
         if let Some(first) = seen.get(name.text).filter(|_| !is_repeated) {
             if !reader.report.counts("duplicate-directive") {
                 let (line, _) = place(text, first.start);
-                let wrong = error("duplicate-directive", name.span.clone(), format!("`{}` stands twice", name.text));
-                reader.report.push(wrong.label(format!("the first is in line {line}")).help("remove one of the two"));
+                let wrong = error("duplicate-directive", name.span.clone(), format!("`{}` is set twice", name.text));
+                reader.report.push(wrong.label(format!("the first is on line {line}")).help("remove one of the two"));
             }
             continue;
         }
@@ -268,9 +268,9 @@ impl Reader<'_> {
             return None;
         }
         if in_device {
-            let wrong = error("unknown-directive", span, "this line begins with no directive");
-            let help = "if it belongs to the line before: ha.cf has no continued lines, write both into one";
-            self.report.push(wrong.label("no directive").help(help));
+            let wrong = error("unknown-directive", span, "this line does not begin with a directive");
+            let help = "if it belongs to the previous line, join the two: ha.cf does not support line continuation";
+            self.report.push(wrong.label("not a directive").help(help));
             return None;
         }
         if let Some(wrong) = self.torn(written, rest) {
@@ -278,12 +278,12 @@ impl Reader<'_> {
             return None;
         }
         if let Some((text, value)) = self.glued(written.text).or_else(|| self.glued_to_node(written.text)) {
-            let title = format!("`{}`: a blank is missing behind `{text}`", written.text);
+            let title = format!("`{}`: a space is missing after `{text}`", written.text);
             let fix = format!("{text} {value}");
             self.report.push(error("glued-directive", span, title).help(format!("write: {fix}")).fix(fix));
             return None;
         }
-        let wrong = error("unknown-directive", span, format!("there is no directive `{}`", head(written.text)));
+        let wrong = error("unknown-directive", span, format!("unknown directive `{}`", head(written.text)));
         let mut wrong = wrong.label("no such directive").nearest(written.text, DIRECTIVES.iter().copied());
         wrong.help.get_or_insert_with(|| "remove the line; ha.cf(5) lists the directives".to_owned());
         self.report.push(wrong);
@@ -312,8 +312,8 @@ impl Reader<'_> {
         let (code, span) = ("quoted", word.span.clone());
         let accepted = FREE.contains(&name.text) && name.text != "stonith";
         let wrong = match accepted {
-            true => warning(code, span, format!("the quotes are part of what `{}` is told", name.text)),
-            false => error(code, span, format!("the value of `{}` stands without quotes", name.text)),
+            true => warning(code, span, format!("the quotes are part of the value of `{}`", name.text)),
+            false => error(code, span, format!("the value of `{}` must not be quoted", name.text)),
         };
         let wrong = wrong.help(format!("write: {bare}"));
         self.report.push(if bare.is_empty() { wrong } else { wrong.fix(bare) });
@@ -345,7 +345,7 @@ impl Reader<'_> {
         let span = name.span.clone();
         let Some(value) = list.first() else {
             let wrong = error("empty-value", span, format!("`{}` has no value", name.text));
-            self.report.push(wrong.help("write the value behind it or remove the line"));
+            self.report.push(wrong.help("add a value, or remove the line"));
             return;
         };
         if SINGLE.contains(&name.text)
@@ -372,7 +372,7 @@ impl Reader<'_> {
             "udpport" | "baud" => self.speed(name, value),
             "auto_failback" if value.text.eq_ignore_ascii_case("legacy") => {
                 self.file.auto_failback = AutoFailback::On;
-                self.report.push(note("legacy", value.span.clone(), "`auto_failback legacy` is read as `on`"));
+                self.report.push(note("legacy", value.span.clone(), "`auto_failback legacy` is treated as `on`"));
             }
             "auto_failback" | "gate" | "unfenced_takeover" | "wait_for_all" | "realtime" | "wire_check" => {
                 self.switch(name, value, list)
@@ -382,11 +382,11 @@ impl Reader<'_> {
             "rtprio" | "debug" => match (name.text, value.text.parse::<u8>()) {
                 ("rtprio", Ok(number)) if (1..=99).contains(&number) => self.file.cluster.rtprio = number,
                 ("debug", Ok(number)) => self.file.cluster.logging.debug = number,
-                _ => self.bad(value, "rtprio is 1 to 99, debug 0 to 255"),
+                _ => self.bad(value, "rtprio must be between 1 and 99, and debug between 0 and 255"),
             },
             "record" => match size(value.text) {
                 Some(size) => self.file.cluster.record = size,
-                None => self.bad(value, "record is `off` or a size from 1M to 1G: 8M"),
+                None => self.bad(value, "record must be `off` or a size from 1M to 1G, such as 8M"),
             },
             "watchdog" => self.watchdog(value, &rest[1..]),
             "self_fence" => self.self_fence(value, &rest[1..]),

@@ -15,21 +15,19 @@ impl Reader<'_> {
             "crm" | "pacemaker" | "autojoin" | "use_apphbd" if off => return,
             "crm" | "pacemaker" | "autojoin" => {
                 let help = match name.text {
-                    "autojoin" => "remove the line; `hearth node add` takes a machine into the cluster",
-                    _ => {
-                        "remove the line, and write what is to run into haresources, or in crm syntax into resources.crm"
-                    }
+                    "autojoin" => "remove the line; use `hearth node add` to add a node to the cluster",
+                    _ => "remove the line, and define the resources in haresources, or in crm syntax in resources.crm",
                 };
                 let title = format!("`{} {}` is not supported", name.text, value.text);
                 self.report.push(error("later-release", span, title).help(help));
                 return;
             }
-            "respawn" if ipfail => "built in: ping nodes are weighed by the daemon itself",
+            "respawn" if ipfail => "not needed: hearthd evaluates ping nodes itself",
             "respawn" | "failfast" => {
                 let wrong = error(
                     "no-children",
                     span,
-                    format!("`{}` is refused: this daemon starts no companion programs", name.text),
+                    format!("`{}` is not supported: hearthd does not start companion programs", name.text),
                 );
                 self.report.push(wrong.help("let the init system start it, or make it a resource in haresources"));
                 return;
@@ -41,21 +39,21 @@ impl Reader<'_> {
                 return;
             }
             "nice_failback" => "obsolete and ignored: write `auto_failback on` or `off`",
-            "apiauth" => "not needed: the control socket's owner and group decide",
+            "apiauth" => "not needed: the owner and group of the control socket determine access",
             "use_logd" | "conn_logd_time" | "syslogmsgfmt" | "log_badpack" => {
-                "not needed: the daemon logs by itself and bounds repeated lines"
+                "not needed: hearthd does its own logging and rate-limits repeated lines"
             }
             "hopfudge"
             | "msgfmt"
             | "compression"
             | "compression_threshold"
             | "traditional_compression"
-            | "max_rexmit_delay" => "not needed: the wire protocol is a new one",
-            "uuidfrom" | "hbgenmethod" => "not needed: identity and incarnation are drawn at random",
+            | "max_rexmit_delay" => "not needed: Hearth uses a different network protocol",
+            "uuidfrom" | "hbgenmethod" => "not needed: node identities are generated at random",
             "memreserve" | "coredumps" | "coreroot" => {
                 "not needed: memory and core files are left to the system's limits"
             }
-            _ => "of use only with a cluster manager on top; ignored",
+            _ => "ignored: it only applies to Heartbeat with an external cluster manager",
         };
         self.report.push(note("replaced", span, format!("`{}`: {why}", name.text)));
     }

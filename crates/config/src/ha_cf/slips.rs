@@ -29,7 +29,8 @@ pub(super) fn begins_another(word: &str) -> bool {
 pub(super) fn sign(words: &[Word<'_>]) -> Option<Complaint> {
     let is_comment = |word: &&Word<'_>| COMMENTS.contains(&word.text) || word.text.starts_with("//");
     if let Some(word) = words.iter().find(is_comment) {
-        let wrong = error("comment-sign", word.span.clone(), format!("`{}` begins no comment here", word.text));
+        let wrong =
+            error("comment-sign", word.span.clone(), format!("`{}` does not begin a comment in this file", word.text));
         return Some(wrong.help("write `#`"));
     }
     let name = canonical(words[0].text)?;
@@ -39,7 +40,8 @@ pub(super) fn sign(words: &[Word<'_>]) -> Option<Complaint> {
         return None;
     }
     let bare = last.text.trim_end_matches(';');
-    let wrong = error("trailing-sign", last.span.clone(), format!("`;` ends no line of ha.cf: `{}`", last.text));
+    let wrong =
+        error("trailing-sign", last.span.clone(), format!("lines in ha.cf must not end with `;`: `{}`", last.text));
     Some(wrong.help(format!("write: {bare}")).fix(bare))
 }
 
@@ -51,14 +53,14 @@ impl Reader<'_> {
         let next = rest.first()?;
         let joined = ["", "_"].into_iter().find_map(|sign| canonical(&format!("{}{sign}{}", written.text, next.text)));
         if let Some(name) = joined {
-            let title = format!("`{} {}` is one word", written.text, next.text);
+            let title = format!("`{} {}` must be written as one word", written.text, next.text);
             let wrong = error("split-directive", written.span.start..next.span.end, title);
             return Some(wrong.help(format!("write: {name}")).fix(name));
         }
         if self.file.cluster.nodes.iter().chain([&self.file.cluster.local]).any(|it| *it == NodeName::new(written.text))
         {
-            let wrong = error("unknown-directive", written.span.clone(), format!("`{}` is a node", written.text));
-            return Some(wrong.label("no directive").help("what it runs stands in haresources"));
+            let wrong = error("unknown-directive", written.span.clone(), format!("`{}` is a node name", written.text));
+            return Some(wrong.label("not a directive").help("a node's resources belong in haresources"));
         }
         None
     }
@@ -80,5 +82,5 @@ pub(super) fn another_file<'a>(first: &Word<'_>, begins: impl Iterator<Item = &'
     let crm = || begins.clone().all(hearth_placement::is_keyword).then(|| "resources.crm".to_owned());
     let looks = other.or_else(crm).map_or_else(String::new, |file| format!("it looks like {file}; "));
     let wrong = error("another-file", first.span.clone(), "no line of this file begins with a directive of ha.cf");
-    wrong.help(format!("{looks}least that is needed: node NAME NAME, and a medium such as bcast eth0"))
+    wrong.help(format!("{looks}ha.cf needs at least `node NAME NAME` and a heartbeat path such as `bcast eth0`"))
 }

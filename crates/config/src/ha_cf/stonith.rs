@@ -71,11 +71,11 @@ impl Reader<'_> {
         let mut list: Vec<Param> = Vec::new();
         for word in params {
             let Some((key, value)) = word.text.split_once('=').filter(|(key, _)| !key.is_empty()) else {
-                let help = "write NAME=VALUE without blanks around `=`, and quotes around a value with blanks; `man TYPE` and \
-                            `TYPE -o metadata` list the names";
+                let help = "write NAME=VALUE without spaces around `=`, and quote a value that contains spaces; `man \
+                    TYPE` and `TYPE -o metadata` list the names";
                 return self
                     .report
-                    .push(error("bad-stonith", word.span.clone(), "this word is no parameter").help(help));
+                    .push(error("bad-stonith", word.span.clone(), "expected a parameter here").help(help));
             };
             let Some(value) = quotes::unquoted(value) else {
                 return self.report.push(open_quotes(key, word.span.clone()));
@@ -85,7 +85,7 @@ impl Reader<'_> {
         let last = &words[words.len() - 1];
         if line[last.span.end - start..].starts_with('#') {
             let told = warning("hash-in-value", last.span.clone(), "the value ends where `#` begins a comment");
-            self.report.push(told.help("put quotes around a value with `#`, or a blank before a comment"));
+            self.report.push(told.help("quote a value that contains `#`, or put a space before a comment"));
         }
         let user = (host.text != "*").then(|| NodeName::new(host.text));
         self.device(kind, program, (user, Some(host.span.clone())), list);
@@ -105,7 +105,9 @@ impl Reader<'_> {
             Ok(text) => text,
             Err(why) => {
                 let wrong = error("no-stonith-file", file.span.clone(), format!("`{}`: {why}", file.text));
-                return self.report.push(wrong.help("the file holds the device's parameters: NAME=VALUE, a line each"));
+                return self
+                    .report
+                    .push(wrong.help("the file must contain the device's parameters, one NAME=VALUE per line"));
             }
         };
         let mut list: Vec<Param> = Vec::new();
@@ -121,11 +123,11 @@ impl Reader<'_> {
             let (key, value) = line.split_once('=').unwrap_or(("", ""));
             let (key, value) = (key.trim(), value.trim());
             if key.is_empty() || key.contains(char::is_whitespace) {
-                return self.report.push(wrong("is no parameter", "write NAME=VALUE, a line each"));
+                return self.report.push(wrong("is not a parameter", "write one NAME=VALUE per line"));
             }
             if line.contains(char::REPLACEMENT_CHARACTER) || invisible(line).is_some() {
-                let why = "holds an invisible character, or one that is not UTF-8 text";
-                return self.report.push(wrong(why, "delete the line and write it anew by hand"));
+                let why = "contains an invisible character, or is not valid UTF-8";
+                return self.report.push(wrong(why, "delete the line and retype it"));
             }
             let Some(value) = quotes::unquoted(value) else {
                 return self.report.push(wrong(OPEN_QUOTES, "write plain quotes around the whole value, or none"));
@@ -134,11 +136,9 @@ impl Reader<'_> {
                 let told = warning(
                     "hash-in-value",
                     file.span.clone(),
-                    format!("{place}: `#` and what follows is part of the value"),
+                    format!("{place}: `#` and the text after it are part of the value"),
                 );
-                self.report.push(
-                    told.help("a comment there has a line of its own; quotes around the value say that it is meant"),
-                );
+                self.report.push(told.help("put a comment on its own line, or quote the value if the `#` is intended"));
             }
             list.push((key.to_owned(), value, file.span.clone()));
         }
@@ -151,8 +151,8 @@ impl Reader<'_> {
             return self.bad(path, "write the path of the shared disk: stonith disk /dev/disk/by-id/...");
         }
         if self.file.stonith.iter().any(|written| written.device.kind == FenceKind::Disk) {
-            let wrong = error("second-disk", path.span.clone(), "a second shared disk is not used");
-            return self.report.push(wrong.help("remove the line; a disk with two paths has one name in /dev/mapper"));
+            let wrong = error("second-disk", path.span.clone(), "only one shared disk is supported");
+            return self.report.push(wrong.help("remove the line; for a multipath disk, use its name in /dev/mapper"));
         }
         let device = FenceDevice {
             name: "disk".to_owned(),
@@ -193,7 +193,7 @@ impl Reader<'_> {
     }
 }
 
-const OPEN_QUOTES: &str = "has quotes that do not end with the value";
+const OPEN_QUOTES: &str = "has quotes that do not enclose the whole value";
 
 /// The complaint about a parameter whose value begins with a quote and does not end with it.
 pub(crate) fn open_quotes(key: &str, span: Range<usize>) -> Complaint {
@@ -225,7 +225,7 @@ pub(crate) fn fence_device(
     let (mut seen, mut host_check) = (BTreeSet::new(), None);
     for (key, value, span) in list {
         let key = written_as(&key, way);
-        let twice = || (format!("`{key}` stands twice"), "remove one of the two".to_owned());
+        let twice = || (format!("`{key}` is set twice"), "remove one of the two".to_owned());
         // Lists of machines add up, and a comma at their end is none of a name.
         let is_list = TARGETS.iter().any(|(name, _)| *name == key);
         let wrong = no_param(&key, &value).or_else(|| (!seen.insert(key.clone())).then(twice)).filter(|_| !is_list);
@@ -238,8 +238,8 @@ pub(crate) fn fence_device(
                 "off" => device.stays_off = true,
                 "reboot" => device.stays_off = false,
                 _ => {
-                    let wrong = error("bad-stonith", span, format!("`{key}` is `off` or `reboot`"));
-                    report.push(wrong.help("off leaves a fenced machine off; reboot is the default"));
+                    let wrong = error("bad-stonith", span, format!("`{key}` must be `off` or `reboot`"));
+                    report.push(wrong.help("off leaves a fenced node powered off; reboot is the default"));
                     return None;
                 }
             },
@@ -279,8 +279,8 @@ fn is_asked(kind: &Word<'_>, device: &FenceDevice, host_check: Option<&str>, rep
         let title = format!("`{name}` will be asked which nodes it controls, and must know them by their node names");
         report.push(note("asked-stonith", span, title).help("`hearth fence test NODE` shows whether it does"));
     } else if device.targets.is_empty() {
-        let title = format!("which machines `{name}` turns off is not said");
-        let help = "write behind it: pcmk_host_list=NODE,NODE, or pcmk_host_map=NODE:PORT;NODE:PORT";
+        let title = format!("`{name}` does not specify which nodes it can fence");
+        let help = "add pcmk_host_list=NODE,NODE, or pcmk_host_map=NODE:PORT;NODE:PORT";
         report.push(error("no-target", span, title).help(help));
         return None;
     } else if is_wanted {
@@ -303,20 +303,23 @@ fn written_as(key: &str, way: FenceKind) -> String {
 /// What people write around a parameter, and a program would take as a part of it.
 fn no_param(key: &str, value: &str) -> Option<(String, String)> {
     if let Some(why) = no_address(value).filter(|_| matches!(key, "ip" | "ipaddr") && value.matches('.').count() == 3) {
-        return Some((format!("`{key}` is no address"), why));
+        return Some((format!("`{key}` is not a valid address"), why));
     }
     // `ip=10.0.0.9 password=x` in one line of a file.
     let mut more = value.split_whitespace().skip(1).filter_map(|word| word.split_once('='));
     if is_open(key) && more.any(|(name, _)| is_identifier(name)) {
-        return Some((format!("behind `{key}` stands another parameter"), "write a line for each".to_owned()));
+        return Some((
+            format!("the value of `{key}` contains another parameter"),
+            "write one parameter per line".to_owned(),
+        ));
     }
     let bare = key.trim_start_matches('-');
     if bare.len() < key.len() && is_identifier(bare) {
-        return Some((format!("`{key}` has signs in front"), format!("write: {bare}=VALUE")));
+        return Some((format!("`{key}` begins with stray characters"), format!("write: {bare}=VALUE")));
     }
     // Of a password it may be the last letter.
     let sign = value.chars().last().filter(|sign| matches!(sign, ',' | ';') && is_open(key))?;
-    Some((format!("`{key}` ends with `{sign}`"), "blanks alone stand between parameters: NAME=VALUE NAME=VALUE".into()))
+    Some((format!("`{key}` ends with `{sign}`"), "separate parameters with spaces only: NAME=VALUE NAME=VALUE".into()))
 }
 
 /// What `pcmk_NAME` says of how the program is spoken to; none: it is refused.
@@ -347,7 +350,7 @@ fn settle(
             let wrong = error("unsupported-stonith", span.clone(), format!("unknown parameter `{option}`"));
             let meant = nearest(&option, Context::Fence.rows().flat_map(|row| row.names).copied());
             let help = meant.map(|meant| format!("did you mean `{meant}`?"));
-            Some(wrong.help(help.unwrap_or_else(|| "hearth-crm(7) lists the pcmk_ parameters".into())))
+            Some(wrong.help(help.unwrap_or_else(|| "hearth-crm-options(7) lists the pcmk_ parameters".into())))
         }
     };
     if let Some(refusal) = refusal {
@@ -366,14 +369,14 @@ fn settle(
                 settings.timeouts.insert(key(action), time);
                 return Some(());
             }
-            None => ("is a span of time", "write 60s, or 60"),
+            None => ("must be a duration", "write 60s, or 60"),
         },
         (_, Some((action, "retries"))) => match value.parse() {
             Ok(tries @ 1..=TRIES_MAX) => {
                 settings.tries.insert(key(action), tries);
                 return Some(());
             }
-            _ => ("is how often the action is tried", "write a number from 1 to 100"),
+            _ => ("must be a number of attempts", "write a number from 1 to 100"),
         },
         (_, Some((action, "action"))) if !value.is_empty() => {
             settings.words.insert(key(action), value.to_owned());

@@ -46,7 +46,7 @@ impl Reader<'_> {
         let kind = &kind.lowered(&["ping", "disk"]);
         let expected = if kind.text == "disk" { 2 } else { 1 };
         if let Some(extra) = rest.get(expected) {
-            let title = format!("`tiebreaker {}` takes no more words", kind.text);
+            let title = format!("too many values for `tiebreaker {}`", kind.text);
             let wrong = error("extra-word", extra.span.clone(), title).label("one too many");
             return self.report.push(wrong.help("remove it, or put a # before it"));
         }
@@ -73,8 +73,10 @@ impl Reader<'_> {
         let seconds = timeout.map(|span| span.as_millis().div_ceil(1000) as u64);
         let Some(seconds) = seconds.filter(|seconds| WATCHDOG_SECONDS.contains(seconds)) else {
             let at = whole(rest, device);
-            let wrong = error("bad-time", at, format!("`{text}` is no time for a watchdog"));
-            return self.report.push(wrong.help("write 2s to 255s behind the device, or nothing: 10s"));
+            let wrong = error("bad-time", at, format!("`{text}` is not a valid watchdog timeout"));
+            return self
+                .report
+                .push(wrong.help("write 2s to 255s after the device, or omit it for the default of 10s"));
         };
         let timeout = Duration::from_secs(seconds);
         self.file.cluster.watchdog = Some(WatchdogDevice { device: device.text.to_owned(), timeout });
@@ -84,15 +86,17 @@ impl Reader<'_> {
     /// R-LEASE-6, without a watchdog.
     pub(super) fn self_fence(&mut self, how: &Word<'_>, rest: &[Word<'_>]) {
         if !how.text.eq_ignore_ascii_case("reboot") {
-            return self.bad(how, "write: self_fence reboot, and behind it how long stopping may take: 30s");
+            return self
+                .bad(how, "write: self_fence reboot, optionally followed by a time limit for stopping, such as 30s");
         }
         let text = rest.iter().map(|word| word.text).collect::<Vec<_>>().join(" ");
         let within = match span::parse(&text) {
             _ if text.is_empty() => None,
             Some((within, _)) if SELF_FENCE.contains(&within) => Some(within),
             _ => {
-                let wrong = error("bad-time", whole(rest, how), format!("`{text}` is no time to stop in"));
-                return self.report.push(wrong.help("write 2s to 60m, or nothing: as the timeouts of the agents say"));
+                let wrong =
+                    error("bad-time", whole(rest, how), format!("`{text}` is not a valid time limit for stopping"));
+                return self.report.push(wrong.help("write 2s to 60m, or omit it to use the agents' stop timeouts"));
             }
         };
         self.file.cluster.self_fence = Some(SelfFence { within });
@@ -108,12 +112,14 @@ impl Reader<'_> {
                 let version = written.max(released);
                 self.file.cluster.wire_version = version;
                 if version < newest {
-                    let title = format!("`wire_version {written}` holds the cluster at wire version {version}");
-                    let help = format!("this hearthd speaks {newest}; remove the line when no package is to go back");
+                    let title = format!("`wire_version {written}` keeps the cluster at protocol version {version}");
+                    let help = format!(
+                        "this hearthd supports version {newest}; remove the line once you no longer plan to downgrade"
+                    );
                     self.report.push(note("wire-version", value.span.clone(), title).help(help));
                 }
             }
-            _ => self.bad(value, &format!("this hearthd speaks wire versions {released} to {newest}")),
+            _ => self.bad(value, &format!("this hearthd supports protocol versions {released} to {newest}")),
         }
     }
 
@@ -122,10 +128,11 @@ impl Reader<'_> {
         if FACILITIES.contains(&value.text) {
             self.file.cluster.logging.facility = (value.text != "none").then(|| value.text.to_owned());
             if value.text != "none" {
-                let title = format!("`logfacility {}` is handed to scripts as HA_LOGFACILITY", value.text);
+                let title = format!("`logfacility {}` is only passed to scripts, as HA_LOGFACILITY", value.text);
                 let told = note("log-facility", value.span.clone(), title);
-                self.report
-                    .push(told.help("hearthd itself writes to the journal, else to standard error, and to `logfile`"));
+                self.report.push(
+                    told.help("hearthd itself logs to the journal (or else to standard error), and to `logfile`"),
+                );
             }
             return;
         }
@@ -142,13 +149,13 @@ impl Reader<'_> {
                     if quotes::bare(text).is_some() {
                         let title = format!("the quotes are part of the value of `{key}`");
                         let told = warning("quoted", word.span.clone(), title);
-                        self.report.push(told.help("write it without quotes; blanks and `#` cannot be part of it"));
+                        self.report.push(told.help("write it without quotes; the value cannot contain spaces or `#`"));
                     }
                     self.file.cluster.env.insert(key.to_owned(), text.to_owned());
                 }
                 _ => {
                     let wrong = error("bad-value", word.span.clone(), "`env` takes NAME=VALUE");
-                    self.report.push(wrong.help("write: env NAME=VALUE, without blanks in VALUE"));
+                    self.report.push(wrong.help("write: env NAME=VALUE, without spaces in VALUE"));
                 }
             }
         }
@@ -165,21 +172,22 @@ impl Reader<'_> {
             media.iter().any(|medium| matches!(medium, Medium::Serial { .. }))
         } else {
             let Some(port) = u16::try_from(number).ok().filter(|port| *port > 0) else {
-                return self.bad(value, "a port is 1 to 65535");
+                return self.bad(value, "a port must be between 1 and 65535");
             };
             self.file.port = port;
             media.iter().any(|medium| matches!(medium, Medium::Ucast { .. } | Medium::Bcast { .. }))
         };
         if above {
-            let title = format!("`{}` stands below media, which do not see it", name.text);
-            let wrong = warning("late-setting", name.span.clone(), title).label("counts only for lines below it");
-            self.report.push(wrong.help("move the line above the first medium"));
+            let title = format!("`{}` does not apply to the heartbeat paths above it", name.text);
+            let wrong = warning("late-setting", name.span.clone(), title).label("applies only to the lines below it");
+            self.report.push(wrong.help("move the line above the first heartbeat path"));
         }
     }
 
     pub(super) fn bad(&mut self, value: &Word<'_>, help: &str) {
-        self.report
-            .push(error("bad-value", value.span.clone(), format!("`{}` does not fit here", value.text)).help(help));
+        self.report.push(
+            error("bad-value", value.span.clone(), format!("`{}` is not a valid value here", value.text)).help(help),
+        );
     }
 
     pub(super) fn switch(&mut self, name: &Word<'_>, value: &Word<'_>, list: &[Word<'_>]) {
@@ -233,9 +241,9 @@ impl Reader<'_> {
                 let wrong = error("empty-value", at, "`timeout` needs an operation and a time");
                 return self.report.push(wrong.help("write: timeout start|stop|monitor|fence|alert TIME"));
             }
-            let wrong = error("bad-time", at, format!("`{text}` is not a span of time"));
+            let wrong = error("bad-time", at, format!("`{text}` is not a valid duration"));
             let help = match text.contains(',') {
-                true => format!("write a point in place of the comma: {}", text.replace(',', ".")),
+                true => format!("use a decimal point instead of the comma: {}", text.replace(',', ".")),
                 false => "write 2 (seconds), 0.5, 200ms, 2s or 1m; more than zero, at most a year".to_owned(),
             };
             self.report.push(wrong.help(help));
@@ -249,7 +257,7 @@ impl Reader<'_> {
             ));
         }
         if value >= BARE_MAX && text.bytes().all(|byte| byte.is_ascii_digit()) {
-            let title = format!("`{text}` without a unit are seconds: {} minutes", value.as_secs() / 60);
+            let title = format!("`{text}` has no unit, so it means seconds ({} minutes)", value.as_secs() / 60);
             let told = warning("long-time", at.clone(), title);
             self.report.push(told.help(format!("if milliseconds are meant: {text}ms; if not: {text}s")));
         }

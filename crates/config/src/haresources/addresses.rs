@@ -47,8 +47,8 @@ impl Reader<'_> {
     ) -> Option<Draft> {
         self.check_address_parts(word, &spec, remedy)?;
         if spec.prefix.is_some_and(|length| is_of_all(spec.ip, length)) {
-            let title = format!("{} is the address of the network itself, or of all its machines", spec.ip);
-            let told = warning("network-address", word.span.clone(), title).label("most machines do not talk to it");
+            let title = format!("{} is the network address or the broadcast address of its subnet", spec.ip);
+            let told = warning("network-address", word.span.clone(), title).label("most hosts cannot reach it");
             self.report.push(told.help("write a free address of that network"));
         }
         let owns = [format!("address:{}", spec.ip)].into();
@@ -59,8 +59,9 @@ impl Reader<'_> {
                 self.report.push(interface_missing(span, name, self.environment));
             }
             None if !reachable(spec.ip, self.environment) => {
-                let title = format!("no interface of this machine has a network with {}", spec.ip);
-                let wrong = warning("address-elsewhere", word.span.clone(), title).label("could not start here now");
+                let title = format!("no interface on this node is in a network that contains {}", spec.ip);
+                let wrong = warning("address-elsewhere", word.span.clone(), title)
+                    .label("cannot start on this node at present");
                 self.report.push(wrong.help(remedy));
             }
             _ => {}
@@ -122,7 +123,7 @@ impl Reader<'_> {
 /// The complaint about an interface that this machine does not have, or not yet.
 pub(crate) fn interface_missing(span: Range<usize>, name: &str, environment: &dyn Environment) -> crate::Complaint {
     let names = environment.interfaces();
-    let title = format!("this machine has no interface `{name}`");
+    let title = format!("this node has no interface `{name}`");
     // No other one will come that differs only in how it is written.
     if let Some(meant) = names.iter().find(|known| known.eq_ignore_ascii_case(name.trim_matches(SIGNS))) {
         return error("unknown-interface", span, title).help(format!("write: {meant}"));
@@ -132,15 +133,15 @@ pub(crate) fn interface_missing(span: Range<usize>, name: &str, environment: &dy
         return error("unknown-interface", span, title).help(format!("write one of: {}", names.join(", ")));
     }
     warning("unknown-interface", span, title)
-        .label("used as soon as it is there")
-        .help(format!("it has: {}", names.join(", ")))
+        .label("will be used as soon as it exists")
+        .help(format!("available interfaces: {}", names.join(", ")))
         .nearest(name, names.iter().map(String::as_str))
 }
 
 pub(super) fn address_spec(text: &str) -> Result<AddressSpec, String> {
     let parts: Vec<&str> = text.split('/').collect();
     if text.is_empty() {
-        return Err("there is no address".to_string());
+        return Err("the address is missing".to_string());
     }
     let ip: IpAddr = parts[0].parse().map_err(|_| {
         let why = no_address(parts[0]).map(|why| format!(": {why}")).unwrap_or_default();

@@ -47,9 +47,9 @@ impl Reader<'_> {
         if !spec.is_check() || spec.id.as_str() != first.text {
             return Some(());
         }
-        let title = "nothing stands in front of this check";
-        let wrong = error("bad-check", first.span.clone(), title).label("asks for nobody");
-        self.report.push(wrong.help("write it behind the service that is to answer"));
+        let title = "this check does not follow a resource";
+        let wrong = error("bad-check", first.span.clone(), title).label("has nothing to check");
+        self.report.push(wrong.help("write it after the service that it checks"));
         None
     }
 }

@@ -131,7 +131,7 @@ impl Reader<'_> {
         // A quoted value, or one from a template, has no location of its own that a fix could replace.
         let is_verbatim = self.text.get(word.span.clone()) == Some(fstype);
         let span = within(word, fstype.find(wrong).filter(|_| is_verbatim), wrong);
-        let title = format!("`{wrong}` is no type of file system");
+        let title = format!("`{wrong}` is not a file system type");
         let names = || FILE_SYSTEMS.iter().copied();
         match nearest(wrong, names()).or_else(|| similar(wrong, names())) {
             Some(meant) => {
@@ -142,11 +142,11 @@ impl Reader<'_> {
             }
             None if !self.is_able => Some(()),
             None => {
-                let title = format!("{title} that this machine knows");
+                let title = format!("{title} that this node supports");
                 let told = warning("unknown-fstype", span, title).label("mount would fail here");
                 self.report.push(
                     told.help(
-                        "install what mounts it; options stand behind it: Filesystem::DEVICE::DIR::TYPE::OPTIONS",
+                        "install support for it; options go after the type: Filesystem::DEVICE::DIR::TYPE::OPTIONS",
                     ),
                 );
                 Some(())

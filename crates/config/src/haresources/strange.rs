@@ -52,10 +52,10 @@ pub(super) fn no_resource(
     let text = word.text;
     let wrong = |title: String, help: &str| Some(error("no-resource", word.span.clone(), title).help(help));
     if is_comment(text) {
-        return wrong(format!("`{text}` is no resource"), "a comment begins with `#`");
+        return wrong(format!("`{text}` is not a resource"), "a comment begins with `#`");
     }
     if is_node {
-        let help = format!("the nodes stand in front, with commas between them: alpha,{agent}");
+        let help = format!("list the nodes first, separated by commas: alpha,{agent}");
         return wrong(format!("`{agent}` is a node, not a resource"), &help);
     }
     if let Some(complaint) = no_address(word) {
@@ -63,34 +63,39 @@ pub(super) fn no_resource(
     }
     let part_of_address = agent.trim_start_matches('/');
     if part_of_address.bytes().all(|byte| byte.is_ascii_digit()) || environment.interface(part_of_address).is_some() {
-        let title = format!("`{agent}` is no resource: is it part of the address beside it?");
-        return wrong(title, "write the address without blanks: 192.0.2.50/24/eth0");
+        let title = format!("`{agent}` is not a resource: is it part of the address next to it?");
+        return wrong(title, "write the address without spaces: 192.0.2.50/24/eth0");
     }
     if ORDERS.contains(&agent) {
-        return wrong(format!("`{agent}` is no resource"), "write the script alone: the cluster starts and stops it");
+        return wrong(
+            format!("`{agent}` is not a resource"),
+            "write only the script's name: the cluster starts and stops it",
+        );
     }
     if text.starts_with("http://") || text.starts_with("https://") {
-        return wrong(format!("`{text}` is no resource"), &format!("to check that page, write: check::{text}"));
+        return wrong(format!("`{text}` is not a resource"), &format!("to check that page, write: check::{text}"));
     }
     if let Some(name) = agent.rsplit('/').next().filter(|name| !name.is_empty() && agent.starts_with('/')) {
         let is_script = agent.contains("/init.d/") || agent.contains("/resource.d/");
         return match is_script {
-            true => wrong(format!("`{agent}`: a script is named without its folder"), &format!("write: {name}")),
+            true => {
+                wrong(format!("`{agent}`: a script must be named without its directory"), &format!("write: {name}"))
+            }
             false => wrong(
-                format!("`{agent}` is no resource"),
-                "what belongs to one resource is one word: Filesystem::/dev/sdb1::/srv::ext4",
+                format!("`{agent}` is not a resource"),
+                "write a resource and its arguments as one word: Filesystem::/dev/sdb1::/srv::ext4",
             ),
         };
     }
     if agent.starts_with('-') || agent.contains('=') {
         let title =
-            format!("`{}` is no resource: is it what the script before it is told?", crate::secret::head(agent));
-        return wrong(title, "what a script is told stands behind `::`, without blanks: SCRIPT::WORD::WORD");
+            format!("`{}` is not a resource: is it an argument of the script before it?", crate::secret::head(agent));
+        return wrong(title, "separate a script's arguments with `::`, without spaces: SCRIPT::ARG::ARG");
     }
     let bare = agent.trim_matches(super::addresses::SIGNS);
     if bare.len() < agent.len() || agent.contains([',', ';']) {
         let fix = text.replace([',', ';'], " ").trim().to_string();
-        let title = format!("`{text}`: blanks alone stand between resources");
+        let title = format!("`{text}`: resources must be separated by spaces only");
         return Some(error("no-resource", word.span.clone(), title).help(format!("write: {fix}")).fix(fix));
     }
     None
@@ -104,15 +109,15 @@ fn no_address(word: &Word<'_>) -> Option<Complaint> {
     if bare.parse::<Ipv6Addr>().is_ok() {
         let fix = format!("IPv6addr::{}", word.text.replace(['[', ']'], ""));
         return Some(
-            wrong("`IPv6addr::` stands before an IPv6 address".to_string()).help(format!("write: {fix}")).fix(fix),
+            wrong("an IPv6 address needs the prefix `IPv6addr::`".to_string()).help(format!("write: {fix}")).fix(fix),
         );
     }
     let is_numbers = bare.bytes().all(|byte| byte.is_ascii_digit() || b".,:-".contains(&byte));
     let signs = bare.bytes().filter(|byte| !byte.is_ascii_digit()).count();
     let is_meant = is_numbers && signs >= 3 && bare.starts_with(|letter: char| letter.is_ascii_digit());
     is_meant.then(|| {
-        let help = "an address has four numbers from 0 to 255 with points between them: 192.0.2.50/24/eth0";
-        wrong(format!("`{address}` is no address")).help(help)
+        let help = "an address has four numbers from 0 to 255, separated by dots: 192.0.2.50/24/eth0";
+        wrong(format!("`{address}` is not a valid address")).help(help)
     })
 }
 
@@ -124,14 +129,14 @@ pub(super) fn no_mount(device: &str, directory: &str, fstype: &str) -> Option<St
     }
     // Memory can be mounted below /dev.
     if directory.starts_with("/dev/") && device.starts_with('/') && !device.starts_with("/dev/") {
-        return Some(format!("`{directory}` stands where the directory belongs"));
+        return Some(format!("expected the mount point, but `{directory}` is a device"));
     }
     if !directory.starts_with('/') {
         return Some(format!("the directory `{directory}` does not begin with `/`"));
     }
     if device.starts_with(':') || (on_disk && !device.starts_with('-') && !device.contains(['/', '='])) {
-        return Some(format!("`{device}` is no disk"));
+        return Some(format!("`{device}` is not a valid device"));
     }
     let option = fstype.split(',').find(|name| OPTIONS.contains(name))?;
-    Some(format!("`{option}` is an option, and stands where the type of the file system belongs"))
+    Some(format!("expected the file system type, but `{option}` is a mount option"))
 }

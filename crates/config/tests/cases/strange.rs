@@ -27,9 +27,9 @@ fn a_word_that_can_be_no_script_becomes_a_resource() {
         ("192.0.2.50/24/ETH0", "unknown-interface", "write: eth0"),
         ("192.0.2.50 apache2;", "no-resource", "write: apache2"),
         ("192.0.2.50 postfix,apache2", "no-resource", "write: postfix apache2"),
-        ("192.0.2.50 /24 /eth0", "no-resource", "without blanks"),
-        ("192.0.2.50 24 eth0", "no-resource", "without blanks"),
-        ("eth0 192.0.2.50", "no-resource", "without blanks"),
+        ("192.0.2.50 /24 /eth0", "no-resource", "without spaces"),
+        ("192.0.2.50 24 eth0", "no-resource", "without spaces"),
+        ("eth0 192.0.2.50", "no-resource", "without spaces"),
         ("192.0.2.50./24/eth0", "bad-address", "four numbers"),
         ("192,0,2,50/24/eth0", "bad-address", "four numbers"),
         ("2001:db8::50/64/eth0", "bad-address", "write: IPv6addr::2001:db8::50/64/eth0"),
@@ -131,15 +131,15 @@ fn a_directive_that_was_torn_or_glued_is_to_be_removed() {
 #[test]
 fn signs_become_a_part_of_what_a_fence_device_is_told() {
     let line = |params: &str| format!("stonith_host * fence_x {params} pcmk_host_list=alpha");
-    one(&line("ip=10.0.9.2, password=geheim"), "", KEYS, "bad-stonith", "blanks alone");
+    one(&line("ip=10.0.9.2, password=geheim"), "", KEYS, "bad-stonith", "spaces only");
     one(&line("--ip=10.0.9.2 password=geheim"), "", KEYS, "bad-stonith", "write: ip=VALUE");
     one(&line("ip=10.0.9.256 password=geheim"), "", KEYS, "bad-stonith", "four numbers");
     one(&line("ip=10.0.9.2 ip=10.0.9.3"), "", KEYS, "bad-stonith", "remove one");
-    one("stonith fence_x /glued", "", KEYS, "bad-stonith", "a line for each");
+    one("stonith fence_x /glued", "", KEYS, "bad-stonith", "one parameter per line");
     let capitals = read(&format!("{BASE}stonith_host * fence_x IP=10.0.9.2 Pcmk-Host-List=alpha\n"), "", KEYS);
     let device = &capitals.config.unwrap_or_else(|| panic!("{:#?}", capitals.complaints)).cluster.fencing.devices[0];
     assert_eq!(device.params, [("ip".to_owned(), "10.0.9.2".to_owned())]);
-    one(&line("ip=10.0.9.2 password = geheim"), "", KEYS, "bad-stonith", "without blanks around `=`");
+    one(&line("ip=10.0.9.2 password = geheim"), "", KEYS, "bad-stonith", "without spaces around `=`");
     let parsed = read(&format!("{BASE}{}\n", line("ip=10.0.9.2 password=geheim,")), "", KEYS);
     assert!(errors(&parsed).is_empty(), "a password may end so: {:#?}", parsed.complaints);
     // As it always worked.
@@ -156,7 +156,7 @@ fn a_slip_in_crm_syntax_hides_behind_what_follows_from_it() {
                 location l a -inf: alpha\n";
     for (from, to, code, way_out) in [
         ("ip=10.0.0.1", "ip:10.0.0.1", "bad-stonith", "NAME=VALUE"),
-        ("ip=10.0.0.1", "ip=10.0.0.1,", "bad-stonith", "blanks alone"),
+        ("ip=10.0.0.1", "ip=10.0.0.1,", "bad-stonith", "spaces only"),
         ("params", "param", "bad-stonith", "write: params"),
         ("password=geheim", "password=\"geheim", "open-quotes", "quotes"),
         ("primitive a", "// power\nprimitive a", "unknown-word", "begins with `#`"),

@@ -332,7 +332,7 @@ impl fmt::Display for Question {
         match self {
             Question::Nothing => f.write_str("not checked"),
             Question::Off => f.write_str("switched off"),
-            Question::Connect => f.write_str("takes a connection"),
+            Question::Connect => f.write_str("accepts a connection"),
             Question::Http(http) => {
                 let scheme = if http.over_tls { "https" } else { "http" };
                 write!(f, "answers {scheme} {}", http.path)?;
@@ -343,7 +343,7 @@ impl fmt::Display for Question {
                 write!(f, "resolves {name}")?;
                 expect.as_ref().map_or(Ok(()), |expect| write!(f, " to {expect}"))
             }
-            Question::Greeting(protocol) => write!(f, "greets as {protocol}"),
+            Question::Greeting(protocol) => write!(f, "sends the {protocol} greeting"),
             Question::Text { pattern: Some(pattern), .. } => write!(f, "answers with `{pattern}`"),
             Question::Text { pattern: None, .. } => f.write_str("answers"),
             Question::Ping => f.write_str("answers ping"),
@@ -351,7 +351,7 @@ impl fmt::Display for Question {
             // Of a script that is read by another program, the script.
             Question::Command { program, arguments } => {
                 let script = arguments.first().filter(|_| program.ends_with("/perl"));
-                write!(f, "{} says so", script.unwrap_or(program))
+                write!(f, "{} succeeds", script.unwrap_or(program))
             }
         }
     }

@@ -91,7 +91,7 @@ impl<'a> Asked<'a> {
         let found = SERVICES.iter().find(|(name, _)| name.eq_ignore_ascii_case(text));
         if found.is_none() {
             let names: Vec<&str> = SERVICES.iter().map(|(name, _)| *name).collect();
-            let title = format!("`{text}` is no service that can be checked");
+            let title = format!("`{text}` is not a service that can be checked");
             places.faults.push(Fault::error("unknown-service", entry.value.span(), title).one_of(text, &names));
         }
         found.map_or("none", |(name, _)| name)
@@ -102,7 +102,7 @@ impl<'a> Asked<'a> {
     fn command(&self, is_perl: bool, places: &mut Places<'_>) -> Vec<String> {
         let Some(entry) = &self.command else {
             let span = self.kind.as_ref().map_or(0..0, |entry| entry.value.span());
-            let told = Fault::warning("no-command", span, "an external check without a `checkcommand` is always good");
+            let told = Fault::warning("no-command", span, "an external check without a `checkcommand` always passes");
             places.faults.push(told.help("write: checkcommand=\"/usr/local/bin/check.sh\""));
             return alloc::vec!["/bin/true".into()];
         };
@@ -119,7 +119,11 @@ impl<'a> Asked<'a> {
         };
         if let Some(why) = wrong {
             let told = Fault::warning("no-program", entry.value.span(), format!("`{program}` {why}"));
-            let help = if is_perl { "put it there; perl must be installed" } else { "put it there, with chmod +x" };
+            let help = if is_perl {
+                "install it at that path; perl must be installed too"
+            } else {
+                "install it at that path, and run chmod +x on it"
+            };
             places.faults.push(told.label("every real server would be down").help(help));
         }
         if is_perl {
@@ -132,32 +136,37 @@ impl<'a> Asked<'a> {
     fn differences(&self, service: &str, places: &mut Places<'_>) {
         let is = match service {
             "mysql" | "pgsql" | "ldap" | "ftp" | "imap" | "pop" if self.login.is_some() => {
-                "its greeting is looked at; nobody logs in"
+                "it tests the server's greeting, but does not log in"
             }
-            "oracle" => "it must take a connection; nothing is asked of the database",
-            "radius" => "its machine must answer ping and the port must not be refused; nobody logs in",
-            "sip" => "it must take a connection, or of UDP the port must not be refused",
-            "imaps" | "pops" | "ldaps" => "it must answer as TLS does; nobody logs in",
+            "oracle" => "it opens a connection, but does not query the database",
+            "radius" => "the host must answer ping and must not refuse the port; it does not log in",
+            "sip" => "the server must accept a connection or, with UDP, must not refuse the port",
+            "imaps" | "pops" | "ldaps" => "the server must respond with TLS; it does not log in",
             _ => return,
         };
         let place = self.service.as_ref().or(self.kind.as_ref()).map(|entry| entry.whole.clone());
         let Some(place) = place.or(self.login.as_ref().map(|entry| entry.whole.clone())) else { return };
-        let told = Fault::note("simpler-check", place, format!("the check of `{service}` is a simpler one: {is}"));
-        places.faults.push(told.help("for more write: checktype=external, and a `checkcommand` of your own"));
+        let told =
+            Fault::note("simpler-check", place, format!("the `{service}` check is simpler than in ldirectord: {is}"));
+        places.faults.push(told.help("for a deeper check, write checktype=external and your own `checkcommand`"));
     }
 }
 
 fn kind(entry: &Entry<'_>, places: &mut Places<'_>) -> &'static str {
     let text = entry.word(&mut places.faults);
     if text.starts_with(|first: char| first.is_ascii_digit()) {
-        let told = Fault::note("combined-check", entry.whole.clone(), "each check asks the service, not each few");
-        places.faults.push(told.help("nothing has to be done"));
+        let told = Fault::note(
+            "combined-check",
+            entry.whole.clone(),
+            "a numeric `checktype` is treated as `negotiate`: every check queries the service",
+        );
+        places.faults.push(told.help("no action is needed"));
         return "negotiate";
     }
     match TYPES.iter().find(|known| known.eq_ignore_ascii_case(text)) {
         Some(known) => known,
         None => {
-            let wrong = Fault::error("unknown-check", entry.value.span(), format!("`{text}` is no kind of check"));
+            let wrong = Fault::error("unknown-check", entry.value.span(), format!("unknown check type `{text}`"));
             places.faults.push(wrong.one_of(text, TYPES));
             "negotiate"
         }

@@ -112,9 +112,9 @@ impl<'a> Entry<'a> {
 }
 
 fn ignored(rest: &str, value: &Word<'_>, faults: &mut Faults) {
-    let title = format!("`{}` counts for nothing", rest.trim());
-    let told = Fault::warning("more-words", value.span(), title).label("the first word is what is read");
-    faults.push(told.help("write what is meant into a line of its own, or behind a `#`"));
+    let title = format!("`{}` is ignored", rest.trim());
+    let told = Fault::warning("more-words", value.span(), title).label("only the first word is read");
+    faults.push(told.help("move the rest to its own line, or put a `#` before it"));
 }
 
 /// One virtual server as it is written.
@@ -150,10 +150,10 @@ pub fn parse(text: &str, machine: &dyn Environment) -> Parsed {
     for section in &sections {
         let Some(server) = section::read(section, &settings, &mut places) else { continue };
         if let Some(line) = seen.insert(server.service, line_of(text, section.head.whole.start)) {
-            let title = format!("the virtual server {} stands twice", server.service);
+            let title = format!("the virtual server {} is defined twice", server.service);
             let wrong = Fault::error("virtual-twice", section.head.value.span(), title);
             let help = "write all of its real servers into one section; UDP and TCP may have one each";
-            places.faults.push(wrong.label(format!("the first is in line {line}")).help(help));
+            places.faults.push(wrong.label(format!("the first is on line {line}")).help(help));
         }
         balancer.servers.push(server);
     }
@@ -223,7 +223,8 @@ fn split<'a>(text: &'a str, faults: &mut Faults) -> (Vec<Entry<'a>>, Vec<Section
         let entry = Entry { name: name.text.to_lowercase(), value, whole: line.span() };
         let known = |names: &[&str]| names.contains(&entry.name.as_str());
         if at.is_none() && entry.name != "supervised" {
-            let wrong = Fault::error("no-equals-sign", line.span(), format!("`{}` says nothing", masked(line.text)));
+            let wrong =
+                Fault::error("no-equals-sign", line.span(), format!("`{}` is not a setting", masked(line.text)));
             faults.push(wrong.label("there is no `=`").help("lines are written as: name = value"));
         } else if known(&["virtual", "virtual6"]) {
             sections.push(Section { head: entry, lines: Vec::new() });
@@ -233,8 +234,8 @@ fn split<'a>(text: &'a str, faults: &mut Faults) -> (Vec<Entry<'a>>, Vec<Section
         {
             section.lines.push(entry);
         } else if known(SECTION) {
-            let title = format!("`{}` stands before the first `virtual`", name.text);
-            faults.push(Fault::error("no-section", name.span(), title).help("it belongs below a line with `virtual`"));
+            let title = format!("`{}` appears before the first `virtual`", name.text);
+            faults.push(Fault::error("no-section", name.span(), title).help("move it below a `virtual` line"));
         } else {
             globals.push(entry);
         }
@@ -245,7 +246,7 @@ fn split<'a>(text: &'a str, faults: &mut Faults) -> (Vec<Entry<'a>>, Vec<Section
 fn unknown(name: &Word<'_>, low: &str, faults: &mut Faults) {
     let mut names: Vec<&str> = [GLOBAL, COMMON, SECTION, &["virtual", "virtual6"]].concat();
     names.sort_unstable();
-    let wrong = Fault::error("unknown-directive", name.span(), format!("ldirectord.cf has no `{}`", name.text));
+    let wrong = Fault::error("unknown-directive", name.span(), format!("unknown directive `{}`", name.text));
     faults.push(match OLD.iter().find(|(old, _)| *old == low) {
         Some((_, new)) => wrong.help(format!("it is called `{new}` now")).fix(new),
         None => wrong.one_of(low, &names),
@@ -265,8 +266,8 @@ fn global(entry: &Entry<'_>, balancer: &mut Balancer, faults: &mut Faults) {
         }
         "autoreload" => balancer.is_watched = yes(entry, faults) == Some(true),
         "logfile" => {
-            let told = Fault::note("logfile", place, "what is logged goes where hearthd logs");
-            faults.push(told.help("`logfile` of ha.cf names a file"));
+            let told = Fault::note("logfile", place, "`logfile` has no effect here: messages go to hearthd's log");
+            faults.push(told.help("use `logfile` in ha.cf to log to a file"));
         }
         // Checks run side by side in one process that the daemon keeps alive, and no line is about anything else.
         _ => {}
@@ -287,14 +288,17 @@ impl<'a> Settings<'a> {
             "quiescent" => self.is_quiescent = yes(entry, faults).or(self.is_quiescent),
             "cleanstop" => {
                 if yes(entry, faults) == Some(false) {
-                    let told = Fault::warning("cleanstop", entry.whole.clone(), "a stop always empties the table");
-                    let why = "or two directors would serve one address; connections go on at the next owner";
+                    let told = Fault::warning("cleanstop", entry.whole.clone(), "a stop always clears the IPVS table");
+                    let why = "otherwise two directors would serve one address; connections continue on the next owner";
                     faults.push(told.label("as with `cleanstop=yes`").help(why));
                 }
             }
             "emailalert" => {
-                let told = Fault::warning("emailalert", entry.whole.clone(), "mail is not sent from here");
-                faults.push(told.help("write into ha.cf: alert PROGRAM RECIPIENT; it tells of whole groups and nodes"));
+                let told =
+                    Fault::warning("emailalert", entry.whole.clone(), "`emailalert` has no effect: no mail is sent");
+                faults.push(
+                    told.help("write `alert PROGRAM RECIPIENT` in ha.cf; it reports events of whole groups and nodes"),
+                );
             }
             "emailalertfreq" | "emailalertstatus" | "smtp" => {}
             _ => return false,
@@ -307,7 +311,7 @@ fn seconds(entry: &Entry<'_>, faults: &mut Faults) -> Option<Duration> {
     let found = span(entry.text()).or_else(|| span(entry.word(faults))).map(|(span, _)| span);
     let good = found.filter(|span| *span >= Duration::from_millis(10) && *span <= Duration::from_secs(86_400));
     if good.is_none() {
-        let title = format!("`{}` is no time for `{}`", entry.value.text, entry.name);
+        let title = format!("`{}` is not a valid duration for `{}`", entry.value.text, entry.name);
         faults.push(Fault::error("bad-time", entry.value.span(), title).help("write seconds: 3, 0.5 or 500ms"));
     }
     good
@@ -318,8 +322,8 @@ fn memory(entry: &Entry<'_>, faults: &mut Faults) -> Option<u32> {
     let found = span(entry.text()).or_else(|| span(entry.word(faults))).map(|(span, _)| span);
     let whole = found.filter(|span| span.subsec_nanos() == 0 && (1..=PERSISTENT_MAX).contains(&span.as_secs()));
     if whole.is_none() {
-        let title = format!("`{}` is no time for `{}`", entry.value.text, entry.name);
-        let help = format!("write seconds, 1 to {PERSISTENT_MAX}; without this line a client returns to no server");
+        let title = format!("`{}` is not a valid duration for `{}`", entry.value.text, entry.name);
+        let help = format!("write seconds, 1 to {PERSISTENT_MAX}; remove the line to disable persistence");
         faults.push(Fault::error("bad-time", entry.value.span(), title).help(help));
     }
     whole.map(|span| span.as_secs() as u32)
@@ -328,7 +332,7 @@ fn memory(entry: &Entry<'_>, faults: &mut Faults) -> Option<u32> {
 fn number(entry: &Entry<'_>, faults: &mut Faults, within: core::ops::RangeInclusive<u32>) -> Option<u32> {
     let found = entry.word(faults).parse().ok().filter(|number| within.contains(number));
     if found.is_none() {
-        let title = format!("`{}` is no number for `{}`", entry.value.text, entry.name);
+        let title = format!("`{}` is not a valid number for `{}`", entry.value.text, entry.name);
         let help = format!("write a number from {} to {}", within.start(), within.end());
         faults.push(Fault::error("bad-number", entry.value.span(), title).help(help));
     }

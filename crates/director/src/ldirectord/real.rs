@@ -59,8 +59,9 @@ pub(super) fn read<'a>(entry: &Entry<'a>, service: Service, places: &mut Places<
     };
     let (ips, port) = machines(place, service.is_ipv6(), places)?;
     let Some((word, _)) = words.next() else {
-        let wrong = Fault::error("no-method", place.span(), format!("it is not said how packets reach {}", place.text));
-        places.faults.push(wrong.help("write gate (DR), masq (NAT) or ipip (tunnel) behind the address"));
+        let wrong =
+            Fault::error("no-method", place.span(), format!("the forwarding method for {} is missing", place.text));
+        places.faults.push(wrong.help("write gate (DR), masq (NAT) or ipip (tunnel) after the address"));
         return None;
     };
     let method = method(word, places)?;
@@ -78,7 +79,9 @@ pub(super) fn read<'a>(entry: &Entry<'a>, service: Service, places: &mut Places<
             (_, Some(Ok(upper))) => real.upper = upper,
             _ if is_weighed => {
                 let wrong = Fault::error("bad-weight", word.span(), format!("`{}` is a second weight", word.text));
-                places.faults.push(wrong.help("write one number behind the method; bounds are written l:80 u:100"));
+                places
+                    .faults
+                    .push(wrong.help("write one number after the method; write connection limits as l:80 u:100"));
             }
             _ => (real.weight, is_weighed) = (weight(word, places)?, true),
         }
@@ -91,7 +94,8 @@ pub(super) fn read<'a>(entry: &Entry<'a>, service: Service, places: &mut Places<
         [] => {}
         [request, receive] => real.asked = Some((request, receive)),
         _ => {
-            let wrong = Fault::error("bad-request", entry.value.span(), "a request stands with what is to be received");
+            let wrong =
+                Fault::error("bad-request", entry.value.span(), "a request must be followed by the expected response");
             places.faults.push(wrong.help("write both in quotes: \"/index.html\", \"Welcome\""));
         }
     }
@@ -102,7 +106,7 @@ fn weight(word: &Word<'_>, places: &mut Places<'_>) -> Option<u16> {
     let found = word.text.parse().ok();
     if found.is_none() {
         let is_number = word.text.bytes().all(|byte| byte.is_ascii_digit());
-        let what = if is_number { "too large for a weight" } else { "no weight" };
+        let what = if is_number { "too large for a weight" } else { "not a valid weight" };
         let wrong = Fault::error("bad-weight", word.span(), format!("`{}` is {what}", word.text));
         places.faults.push(wrong.help("weights are 0 to 65535"));
     }
@@ -113,7 +117,7 @@ fn method(word: &Word<'_>, places: &mut Places<'_>) -> Option<Method> {
     let found = METHODS.iter().find(|(name, _)| name.eq_ignore_ascii_case(word.text)).map(|(_, method)| *method);
     if found.is_none() {
         let names: Vec<&str> = METHODS.iter().map(|(name, _)| *name).collect();
-        let wrong = Fault::error("bad-method", word.span(), format!("`{}` is no way to forward packets", word.text));
+        let wrong = Fault::error("bad-method", word.span(), format!("`{}` is not a forwarding method", word.text));
         places.faults.push(wrong.one_of(word.text, &names));
     }
     found
@@ -144,11 +148,13 @@ fn listens(port: Option<u16>, method: Method, service: Service, place: &Word<'_>
     }
     let port = port.unwrap_or(service.port());
     if !method.maps_ports() && port != service.port() {
-        let title = format!("{} gets its packets at port {}, not {port}", place.text, service.port());
+        let title = format!("{} will receive packets on port {}, not {port}", place.text, service.port());
         let told = Fault::warning("port-ignored", place.span(), title);
         let label = format!("`{}` cannot change ports", if method == Method::Direct { "gate" } else { "ipip" });
-        let help =
-            format!("let it listen there, or write masq; port {port} is only checked, unless `checkport` stands there");
+        let help = format!(
+            "make the server listen on that port, or write masq; port {port} is used only for the check, unless \
+             `checkport` is set"
+        );
         places.faults.push(told.label(label).help(help));
         return service.port();
     }

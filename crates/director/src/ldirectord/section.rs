@@ -75,9 +75,8 @@ pub(super) fn read(section: &Section<'_>, all: &Settings<'_>, places: &mut Place
         let Some(real) = real::read(entry, service, places) else { continue };
         for server_of_line in servers(&real, &look, &lines, all, service) {
             if !seen.insert(server_of_line.address) {
-                let title = format!("the real server {} stands twice", server_of_line.address);
-                let told =
-                    Fault::warning("real-twice", entry.value.span(), title).label("this line counts for nothing");
+                let title = format!("the real server {} is listed twice", server_of_line.address);
+                let told = Fault::warning("real-twice", entry.value.span(), title).label("this line is ignored");
                 places.faults.push(told.help("remove it, or raise the weight of the other one"));
                 continue;
             }
@@ -101,18 +100,19 @@ pub(super) fn read(section: &Section<'_>, all: &Settings<'_>, places: &mut Place
 fn whole(section: &Section<'_>, server: &VirtualServer, places: &mut Places<'_>) {
     let is_address = server.service.address().is_some();
     if is_address && server.service.port() == 0 && server.persistence.is_none() {
-        let title = "port 0 stands for all ports, and needs `persistent`";
-        let wrong = Fault::error("port-0", section.head.value.span(), title).label("else no packet is taken");
+        let title = "port 0 means all ports, and needs `persistent`";
+        let wrong = Fault::error("port-0", section.head.value.span(), title).label("otherwise no packet is accepted");
         places.faults.push(wrong.help("write below it: persistent=300; or name the port"));
     }
     let says = |name: &str| section.lines.iter().any(|entry| entry.name == name);
     let is_blind = server.servers.iter().any(|real| real.check.question == Question::Nothing);
     if is_blind && !says("checktype") && !says("service") {
-        let title = format!("nothing says how the real servers of {} are checked", server.service);
+        let title = format!("no health check is configured for the real servers of {}", server.service);
         let told = Fault::warning("not-checked", section.head.whole.clone(), title);
-        places
-            .faults
-            .push(told.label("a dead one gets connections").help("write below it: service=http, or checktype=ping"));
+        places.faults.push(
+            told.label("a dead server will still get connections")
+                .help("write below it: service=http, or checktype=ping"),
+        );
     }
     let is_ftp = server.service.port() == 21 && server.servers.iter().any(|real| real.method.maps_ports());
     if is_ftp {
@@ -134,7 +134,8 @@ fn service(section: &Section<'_>, places: &mut Places<'_>) -> Option<Service> {
     if !place.text.is_empty() && place.text.bytes().all(|byte| byte.is_ascii_digit()) {
         let mark = place.text.parse().ok().filter(|mark| *mark > 0);
         if mark.is_none() {
-            let wrong = Fault::error("bad-mark", place.span(), format!("`{}` is no firewall mark", place.text));
+            let wrong =
+                Fault::error("bad-mark", place.span(), format!("`{}` is not a valid firewall mark", place.text));
             places.faults.push(wrong.help("marks are 1 to 4294967295"));
         }
         if let Some((entry, _)) = protocol.zip(said.as_deref()).filter(|(_, said)| *said != "fwm") {
@@ -149,7 +150,7 @@ fn service(section: &Section<'_>, places: &mut Places<'_>) -> Option<Service> {
         // Without brackets nobody knows where an IPv6 address ends.
         let host = if host.text.contains(':') { format!("[{}]", host.text) } else { host.text.into() };
         let help = format!("write: {}={host}:80", section.head.name);
-        places.faults.push(wrong.label("the original takes the first number for a firewall mark").help(help));
+        places.faults.push(wrong.label("ldirectord would read the first number as a firewall mark").help(help));
         return None;
     };
     let (ip, port) = (places.host(&host, is_ipv6), places.port(&port_word));
@@ -161,7 +162,8 @@ fn service(section: &Section<'_>, places: &mut Places<'_>) -> Option<Service> {
         None => Some(Service::Tcp(address)),
         Some(other) => {
             let span = protocol.map_or(place.span(), |entry| entry.value.span());
-            let wrong = Fault::error("bad-protocol", span, format!("`{other}` is no protocol of a virtual server"));
+            let wrong =
+                Fault::error("bad-protocol", span, format!("`{other}` is not a valid protocol for a virtual server"));
             places.faults.push(wrong.one_of(other, &["tcp", "udp"]));
             None
         }
@@ -188,7 +190,11 @@ fn sorted<'a>(section: &Section<'a>, places: &mut Places<'_>) -> Lines<'a> {
                 "GET" => lines.asked.is_head = false,
                 "HEAD" => lines.asked.is_head = true,
                 other => {
-                    let wrong = Fault::error("bad-value", entry.value.span(), format!("`{other}` cannot be a check"));
+                    let wrong = Fault::error(
+                        "bad-value",
+                        entry.value.span(),
+                        format!("`{other}` is not a valid HTTP method for a check"),
+                    );
                     faults.push(wrong.help("write GET or HEAD"));
                 }
             },
@@ -235,7 +241,7 @@ fn flags(entry: &Entry<'_>, places: &mut Places<'_>) -> u32 {
             None => {
                 let names: Vec<&str> = FLAGS.iter().map(|(name, _)| *name).collect();
                 let wrong =
-                    Fault::error("unknown-flag", entry.value.span(), format!("`{word}` is no flag of a scheduler"));
+                    Fault::error("unknown-flag", entry.value.span(), format!("unknown scheduler flag `{word}`"));
                 places.faults.push(wrong.one_of(word, &names));
             }
         }
@@ -251,7 +257,7 @@ fn prefix(entry: Option<&Entry<'_>>, service: Service, places: &mut Places<'_>) 
     let dotted = dotted.filter(|mask| mask.count_ones() == mask.leading_ones()).map(|mask| mask.count_ones() as u8);
     let found = dotted.or_else(|| text.parse().ok()).filter(|length| (1..=most).contains(length));
     if found.is_none() {
-        let wrong = Fault::error("bad-netmask", entry.value.span(), format!("`{text}` is no netmask"));
+        let wrong = Fault::error("bad-netmask", entry.value.span(), format!("`{text}` is not a valid netmask"));
         let help = if service.is_ipv6() { "write a prefix length: 64" } else { "write: 255.255.255.0" };
         places.faults.push(wrong.help(help));
     }

@@ -22,7 +22,7 @@ impl Checker {
             Agent::Port(port) => self.line(server, *port).await?,
             Agent::Program(program) => printed(program, server).await?,
         };
-        understood(&said).ok_or_else(|| format!("`{}` is no answer of an agent", said.trim()))
+        understood(&said).ok_or_else(|| format!("`{}` is not a valid agent response", said.trim()))
     }
 
     async fn line(&self, server: SocketAddr, port: u16) -> Result<String, String> {
@@ -30,7 +30,7 @@ impl Checker {
         let check = Check { ip: server.ip(), port, question: Question::Connect, pace };
         let mut stream = self.connect(&check, port).await?;
         let read = super::read_until(&mut stream, |so_far| so_far.contains(&b'\n') || so_far.len() >= LONGEST);
-        let answer = timeout(PATIENCE, read).await.map_err(|_| format!("no answer within {}", span(PATIENCE)))?;
+        let answer = timeout(PATIENCE, read).await.map_err(|_| format!("no response within {}", span(PATIENCE)))?;
         answer.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).map_err(|error| super::plain(&error))
     }
 }

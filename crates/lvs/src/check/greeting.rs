@@ -46,9 +46,9 @@ pub(super) async fn listen(mut stream: TcpStream, protocol: Protocol) -> Verdict
         return Ok(());
     }
     if answer.is_empty() {
-        return Err("it ended the connection".into());
+        return Err("the server closed the connection".into());
     }
     let said = String::from_utf8_lossy(&answer).into_owned();
     let said: String = said.chars().filter(|letter| !letter.is_control()).take(60).collect();
-    Err(format!("it does not greet as {protocol}: {said}"))
+    Err(format!("the server did not send the {protocol} greeting: {said}"))
 }

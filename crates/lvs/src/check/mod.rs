@@ -54,7 +54,7 @@ impl Checker {
         let pace = check.pace;
         match &check.question {
             Question::Nothing => Ok(()),
-            Question::Off => Err("switched off in the file".into()),
+            Question::Off => Err("disabled in the configuration".into()),
             Question::Ping => ping::ask(check.ip, pace.connect).await,
             Question::Datagram => self.datagram(check).await,
             Question::Dns { name, expect, over_tcp: false } => self.dns_over_udp(check, name, expect.as_deref()).await,
@@ -92,7 +92,7 @@ impl Checker {
                 Some(next) => (page, port) = next,
             }
         }
-        Err(format!("it redirects more than {REDIRECTS_MAX} times"))
+        Err(format!("more than {REDIRECTS_MAX} redirects"))
     }
 
     async fn connect(&self, check: &Check, port: u16) -> Result<TcpStream, String> {
@@ -107,7 +107,7 @@ impl Checker {
         let socket = open().map_err(|error| plain(&error))?;
         match timeout(check.pace.connect, socket.connect(to)).await {
             Ok(done) => done.map_err(|error| plain(&error)),
-            Err(_) => Err(format!("silent for {}", span(check.pace.connect))),
+            Err(_) => Err(format!("no response within {}", span(check.pace.connect))),
         }
     }
 
@@ -152,7 +152,7 @@ impl Checker {
 
 /// Fails if `exchange` takes longer than `limit`.
 async fn within<T>(limit: Duration, exchange: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    timeout(limit, exchange).await.unwrap_or_else(|_| Err(format!("no answer within {}", span(limit))))
+    timeout(limit, exchange).await.unwrap_or_else(|_| Err(format!("no response within {}", span(limit))))
 }
 
 fn any(like: IpAddr) -> SocketAddr {
@@ -194,9 +194,11 @@ pub async fn command(program: &str, arguments: &[String], limit: Duration) -> Ve
     let said = finished.said.lines().last().map(|line| format!(": {line}")).unwrap_or_default();
     match finished.ending {
         Ending::Exited(0) => Ok(()),
-        Ending::Exited(code) => Err(format!("its program ended with {code}{said}")),
-        Ending::Signalled(signal) => Err(format!("its program was ended by signal {signal}")),
-        Ending::TimedOut { .. } | Ending::Cancelled => Err(format!("its program took longer than {}", span(limit))),
+        Ending::Exited(code) => Err(format!("the check program exited with {code}{said}")),
+        Ending::Signalled(signal) => Err(format!("the check program was killed by signal {signal}")),
+        Ending::TimedOut { .. } | Ending::Cancelled => {
+            Err(format!("the check program took longer than {}", span(limit)))
+        }
     }
 }
 
@@ -220,9 +222,9 @@ async fn read_until(
 fn plain(error: &io::Error) -> String {
     match error.kind() {
         ErrorKind::ConnectionRefused => "connection refused".into(),
-        ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => "it ended the connection".into(),
-        ErrorKind::HostUnreachable => "nobody there (no route, or no answer to ARP)".into(),
-        ErrorKind::NetworkUnreachable => "no route there".into(),
+        ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => "the server closed the connection".into(),
+        ErrorKind::HostUnreachable => "host unreachable (no route, or no ARP reply)".into(),
+        ErrorKind::NetworkUnreachable => "network unreachable".into(),
         ErrorKind::TimedOut => "silent".into(),
         _ => error.to_string(),
     }

@@ -32,7 +32,7 @@ pub(super) async fn log_in(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> V
         [ERROR, ..] => return Err(text(&greeting)),
         [9, ..] => return Ok(()),
         [10, ..] => {}
-        _ => return Err("it does not greet as MySQL".into()),
+        _ => return Err("the server did not send the MySQL greeting".into()),
     }
     let mut answer = [&ABILITIES.to_le_bytes()[..], &(PACKET_MAX as u32).to_le_bytes(), &[LETTERS], &[0; 23]].concat();
     answer.extend([USER, &[0, 0]].concat());
@@ -69,7 +69,7 @@ async fn packet(stream: &mut (impl AsyncRead + Unpin)) -> Result<(Vec<u8>, u8), 
         io::Result::Ok((body, number))
     };
     read.await.map_err(|error| match error.kind() {
-        io::ErrorKind::UnexpectedEof => "it does not greet as MySQL".into(),
+        io::ErrorKind::UnexpectedEof => "the server did not send the MySQL greeting".into(),
         _ => plain(&error),
     })
 }

@@ -28,7 +28,7 @@ impl Pattern {
 
     /// Returns the reason that is reported when a response does not match `source`.
     pub(super) fn mismatch(source: &str) -> String {
-        format!("`{source}` is not in its answer")
+        format!("the response does not match `{source}`")
     }
 
     /// Fails unless the complete response matches.

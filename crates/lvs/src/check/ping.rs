@@ -30,7 +30,7 @@ pub(super) async fn ask(ip: IpAddr, limit: Duration) -> Verdict {
             Err(_) => {}
         }
     }
-    Err(format!("no answer to ping for {}", span(limit)))
+    Err(format!("no ping reply within {}", span(limit)))
 }
 
 /// A socket that hears that machine only. tokio waits for it as for any socket of datagrams.

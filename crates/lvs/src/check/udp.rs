@@ -19,7 +19,7 @@ pub(super) async fn exchange(
     limit: Duration,
     accept: impl Fn(&[u8]) -> Result<(), String>,
 ) -> Result<Vec<u8>, String> {
-    let mut reason = format!("silent for {}", span(limit));
+    let mut reason = format!("no response within {}", span(limit));
     let mut resend = interval((limit / MIN_ATTEMPTS).clamp(Duration::from_millis(1), MAX_INTERVAL));
     let receive = async {
         let mut buffer = vec![0; MAX_DATAGRAM];

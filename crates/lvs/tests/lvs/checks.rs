@@ -60,13 +60,13 @@ async fn unusual_responses_do_not_remove_a_healthy_web_server() {
 #[tokio::test]
 async fn a_broken_web_server_is_removed_with_a_reason() {
     for (response, pattern, reason) in [
-        ("HTTP/1.1 200 OK\r\nServer: ready\r\n\r\ndown", "ready", "`ready` is not in its answer"),
+        ("HTTP/1.1 200 OK\r\nServer: ready\r\n\r\ndown", "ready", "the response does not match `ready`"),
         ("HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 503 Busy\r\n\r\nready", "ready", "HTTP status 503"),
         ("HTTP/1.1 103 Early Hints\r\n\r\n", "", "closed the connection without a response"),
         ("HTTP/1.0 500 Oops\n", "", "HTTP status 500"),
         ("HTTP/1.0 302 Found\r\nLocation: ftp://a/\r\n\r\n", "x", "HTTP status 302 to ftp://a/"),
-        ("HTTP/1.0 302 Found\r\nLocation: /\r\n\r\n", "x", "more than 7 times"),
-        ("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nfffffffffffffffff\r\nready", "ready", "is not in"),
+        ("HTTP/1.0 302 Found\r\nLocation: /\r\n\r\n", "x", "more than 7 redirects"),
+        ("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nfffffffffffffffff\r\nready", "ready", "does not match"),
         ("SSH-2.0-x\r\n", "", "not valid HTTP"),
         ("HTTP/1.1 20", "", "not valid HTTP"),
         ("", "", "closed the connection without a response"),
@@ -98,7 +98,7 @@ async fn a_page_that_never_ends_passes_only_if_it_contains_the_pattern() {
     for pattern in ["done", ""] {
         assert_eq!(
             check_within(SHORT, port, Question::Http(page(pattern))).await,
-            Err("no answer within 300 ms".into())
+            Err("no response within 300 ms".into())
         );
     }
 }
@@ -168,7 +168,7 @@ async fn simpletcp_ends_its_request_and_matches_each_line() {
     for pattern in ["^status: up$", "^last$", r"first\nstatus"] {
         assert_eq!(check(port, text(pattern, true)).await, Ok(()), "{pattern}");
     }
-    assert_eq!(check(port, text("^up$", true)).await, Err("`^up$` is not in its answer".into()));
+    assert_eq!(check(port, text("^up$", true)).await, Err("the response does not match `^up$`".into()));
     let prompt = servers::tcp(|mut stream| {
         stream.write_all(b"login: ")?;
         // The connection stays open.

@@ -148,7 +148,7 @@ impl AddressAgent {
             return Ok(held.valid_until);
         }
         if held.has_expired(before) {
-            return Err(format!("the lifetime of {ip} has ended: it is not renewed any more"));
+            return Err(format!("the lifetime of {ip} has expired and can no longer be renewed"));
         }
         not_too_late(ip, Some(not_after))?;
         let is_moved = std::mem::take(&mut held.misplaced);

@@ -58,7 +58,7 @@ impl Cut {
         match commit(&owner, batch) {
             Ok(()) => Ok(Cut { _owner: owner }),
             Err(GateError::Refused { error, .. }) if error.raw_os_error() == Some(libc::EPERM) => {
-                Err(io::Error::other("another drill holds one, or this is not root"))
+                Err(io::Error::other("another drill is already blocking traffic, or you are not root"))
             }
             Err(GateError::Refused { what, error }) => {
                 Err(io::Error::other(format!("the kernel refused {what}: {error}")))

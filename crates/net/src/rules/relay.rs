@@ -52,7 +52,7 @@ impl Batch {
         let name = format!("in-{interface}");
         self.chain(&name, Some((INGRESS, PRIORITY, interface)));
         for family in [V4, V6] {
-            self.rule(&name, "connections that stand", |rule| {
+            self.rule(&name, "established connections", |rule| {
                 rule.at_given(family).goes_on().local(true).verdict(libc::NF_ACCEPT, None);
             });
             self.rule(&name, "requests for the next owner", |rule| {

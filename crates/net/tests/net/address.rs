@@ -103,7 +103,7 @@ fn nothing_is_started_after_the_right_has_ended() {
     let spec = spec("10.77.0.50");
     let outcome = agent.run(&request(OpAction::Start, &spec, None, Some(now())));
     assert!(
-        matches!(outcome, OpOutcome::Failed { ref message, .. } if message.contains("the right to serve")),
+        matches!(outcome, OpOutcome::Failed { ref message, .. } if message.contains("the lease for")),
         "{outcome:?}"
     );
     assert!(!listed().contains("10.77.0.50"));
@@ -123,10 +123,10 @@ fn a_lifetime_is_renewed_and_an_expired_address_is_not_brought_back() {
         agent.start(&spec, Some(second), None).unwrap();
         agent.renew(&spec, 2 * second, Duration::MAX, now() + second).unwrap();
         assert!(listed().contains("valid_lft 2sec"), "{}", listed());
-        assert!(agent.renew(&spec, second, Duration::MAX, now()).unwrap_err().contains("the right to serve"));
+        assert!(agent.renew(&spec, second, Duration::MAX, now()).unwrap_err().contains("the lease for"));
         agent.renew(&spec, second, Duration::MAX, now() + second).unwrap();
         until("the kernel removes it", || Snapshot::read().unwrap().holders(spec.ip).next().is_none());
-        assert!(agent.renew(&spec, second, Duration::MAX, now() + second).unwrap_err().contains("has ended"));
+        assert!(agent.renew(&spec, second, Duration::MAX, now() + second).unwrap_err().contains("has expired"));
         assert!(!listed().contains(ip));
     }
     assert!(listed().contains("10.77.0.1/24"), "the other address of the network stays");

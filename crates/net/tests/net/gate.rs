@@ -201,7 +201,7 @@ fn gate_on_nothing() -> Gate {
 fn a_tick_without_a_gate_is_an_error_and_a_shut_address_is_silent_at_once() {
     let peer = pair();
     let mut bare = Gate::open(LEASE).unwrap();
-    assert!(bare.tick(&served([V4]), &|| LEASE).unwrap_err().to_string().contains("table is not there"));
+    assert!(bare.tick(&served([V4]), &|| LEASE).unwrap_err().to_string().contains("table is missing"));
     drop(bare);
     let mut gate = gate();
     serve(&peer);
@@ -250,7 +250,7 @@ fn the_gate_outlives_its_owner_and_the_next_one_takes_it_over_without_a_gap() {
     // With another lease the marks of the old table would mean something else: they are not taken.
     assert!(Gate::open(LEASE / 2).unwrap().tick(&served([V4]), &|| LEASE).is_err());
     let mut second = Gate::open(LEASE).unwrap();
-    assert!(second.seen_whole().unwrap_err().contains("does not stand"));
+    assert!(second.seen_whole().unwrap_err().contains("is not installed"));
     let over = Arc::new(AtomicBool::new(false));
     let goes_on = over.clone();
     let asked = peer.begin(move || ask_while(ip(V4), || !goes_on.load(Ordering::Relaxed)));

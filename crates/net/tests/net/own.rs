@@ -22,10 +22,7 @@ fn an_address_that_hearthd_did_not_put_there_is_left_alone() {
         let spec = spec(ip);
         let before = says("ip addr show dev eth0");
         let refused = agent.start(&spec, Some(Duration::from_secs(2)), None).unwrap_err();
-        assert!(
-            refused.contains("did not put it there") && refused.contains(&format!("ip addr del {ip}/")),
-            "{refused}"
-        );
+        assert!(refused.contains("not by hearthd") && refused.contains(&format!("ip addr del {ip}/")), "{refused}");
         assert!(
             agent
                 .renew(&spec, Duration::from_secs(2), Duration::MAX, crate::address::now() + Duration::from_secs(9))

@@ -78,7 +78,7 @@ fn the_wire_is_silent_until_the_owner_answers_and_the_gate_decides_whether_it_do
     asker.set(vec![question_on_eth0()]);
     until(
         "trouble",
-        || matches!(events.try_recv(), Ok(AskEvent::Trouble { trouble, .. }) if trouble.contains("no carrier")),
+        || matches!(events.try_recv(), Ok(AskEvent::Trouble { trouble, .. }) if trouble.contains("no link on")),
     );
 }
 
@@ -211,7 +211,7 @@ fn announcements_teach_the_neighbours_and_only_what_may_answer_is_announced() {
     for address in [V4, V6] {
         let address: IpAddr = address.parse().unwrap();
         let refused = announcer.announce("eth0", address).unwrap_err().to_string();
-        assert!(refused.contains("does not let it answer"), "{refused}");
+        assert!(refused.contains("the address gate is closed"), "{refused}");
         served.insert(address);
         gate.tick(&served.clone().into(), &|| Duration::from_secs(8)).unwrap();
         announcer.announce("eth0", address).unwrap();

@@ -18,7 +18,7 @@ pub(super) fn complain(model: &Model, report: &mut Report) {
     for (((kind, verb), by_member), by_unit) in kinds.into_iter().zip(by_member).zip(by_unit) {
         let Some(among_units) = circle(&by_unit) else { continue };
         let (circle, what, help) = match circle(&by_member) {
-            Some(circle) => (circle, verb, "remove one of them: nothing in a circle can come first"),
+            Some(circle) => (circle, verb, "remove one of them to break the cycle"),
             None => (
                 among_units,
                 "put a resource between the members of a group, which Hearth does not support",

@@ -85,7 +85,7 @@ pub(super) fn location(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
         words = &words[1..];
     } else if first.text.starts_with('{') {
         let Some(end) = words.iter().position(|word| word.text.ends_with('}')) else {
-            return draft.report.error("brackets", &first.at, "this { has no end", "write: { RESOURCE RESOURCE }");
+            return draft.report.error("brackets", &first.at, "this { is not closed", "write: { RESOURCE RESOURCE }");
         };
         of = options.read_set(draft, &words[..=end]);
         words = &words[end + 1..];
@@ -94,7 +94,7 @@ pub(super) fn location(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
         words = &words[1..];
     }
     words = options.read(draft, words);
-    let Some(next) = words.first() else { return incomplete(draft, "this location says neither score nor rule") };
+    let Some(next) = words.first() else { return incomplete(draft, "this location has neither a score nor a rule") };
     let mut wishes = Vec::new();
     if next.text.eq_ignore_ascii_case("rule") {
         while words.len() > 1 {
@@ -125,7 +125,7 @@ pub(super) fn location(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
     }
     if id.text.starts_with("cli-") {
         let title = format!("`{}` was left over from a move", id.text);
-        draft.report.note("left-over", &id.at, title, "remove it, unless it is meant for good");
+        draft.report.note("left-over", &id.at, title, "remove it, unless the resource should stay there permanently");
     }
     let location = Location { id: id.clone(), of, role: options.role, wishes, exclusive: options.exclusive };
     draft.constraint(id, Constraint::Location(location), pattern);
@@ -140,7 +140,7 @@ fn score_word(word: &Name) -> Option<(&str, Option<&str>)> {
 pub(super) fn known_role(draft: &mut Draft<'_>, text: &str, at: &Name) -> Option<Role> {
     let found = role(text);
     if found.is_none() {
-        let title = format!("`{text}` is no role");
+        let title = format!("`{text}` is not a valid role");
         draft.report.error("bad-role", &at.at, title, "roles are Started, Promoted and Unpromoted");
     }
     found
@@ -195,7 +195,7 @@ fn kind_of(draft: &mut Draft<'_>, text: &str, at: &Name) -> Option<Kind> {
         }
     };
     if found.is_none() {
-        let title = format!("`{text}` is no kind of order");
+        let title = format!("`{text}` is not a valid kind of order");
         draft.report.error("bad-kind", &at.at, title, "kinds are Mandatory, Optional and Serialize");
     }
     found
@@ -261,8 +261,13 @@ pub(super) fn ticket(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
         at: word.at.clone(),
     };
     let of: Vec<Name> = bare.map(name).collect();
-    let title = "tickets are not in Hearth: it runs one cluster, not several sites";
-    draft.report.unsupported("not-here", &at.at, title, "remove the line; one site can be moved by `hearth standby`");
+    let title = "tickets are not supported: Hearth manages one cluster, not several sites";
+    draft.report.unsupported(
+        "not-here",
+        &at.at,
+        title,
+        "remove the line; `hearth standby` moves resources within one site",
+    );
     draft.constraint(id, Constraint::Ticket(id.clone(), of), None);
 }
 
@@ -281,7 +286,7 @@ fn parts<Q: Copy + PartialEq>(
         };
         let found = read(what);
         if found.is_none() {
-            let title = format!("`{what}` is nothing that `{name}` can be here");
+            let title = format!("`{what}` is not a valid role or action for `{name}` here");
             draft.report.error("bad-role", &word.at, title, how);
         }
         found.map(|found| (Name { text: name.to_string(), at: word.at.clone() }, Some(found)))
@@ -299,7 +304,7 @@ fn parts<Q: Copy + PartialEq>(
         let mut text = &*word.text;
         if let Some(bracket @ ('(' | '[')) = text.chars().next() {
             if open.is_some() {
-                draft.report.error("brackets", &word.at, "brackets cannot stand in brackets", how);
+                draft.report.error("brackets", &word.at, "brackets cannot be nested", how);
                 return None;
             }
             (open, sequential, all, begins) = (Some((bracket, word)), false, bracket == '(', true);
@@ -327,14 +332,14 @@ fn parts<Q: Copy + PartialEq>(
         if let Some(bracket) = closing {
             let fits = open.take().is_some_and(|(open, _)| (open == '(') == (bracket == ')'));
             if !fits {
-                draft.report.error("brackets", &word.at, format!("`{bracket}` closes nothing"), how);
+                draft.report.error("brackets", &word.at, format!("`{bracket}` has no matching opening bracket"), how);
                 return None;
             }
             (sequential, all, begins) = (true, true, true);
         }
     }
     if let Some((bracket, word)) = open {
-        draft.report.error("brackets", &word.at, format!("this {bracket} has no end"), how);
+        draft.report.error("brackets", &word.at, format!("this {bracket} is not closed"), how);
         return None;
     }
     // A set may have a single member, which may be a tag.

@@ -61,10 +61,10 @@ pub(super) fn read(draft: &mut Draft<'_>, all: Vec<Vec<Name>>) {
             "fencing_topology" | "alert" => {}
             kind @ ("bundle" | "user" | "role" | "acl_target" | "acl_group") => {
                 let help = match kind {
-                    "bundle" => "run the container by a resource of its own, or by a systemd unit",
+                    "bundle" => "run the container as an ordinary resource, or as a systemd unit",
                     _ => "members of the group haclient may use hearth",
                 };
-                draft.report.unsupported("not-here", &name.at, format!("`{kind}` is not in Hearth"), help);
+                draft.report.unsupported("not-here", &name.at, format!("`{kind}` is not supported"), help);
                 if kind == "bundle" {
                     let inner = rest.windows(2).filter(|pair| pair[0].text == "primitive").map(|pair| &pair[1]);
                     draft.refused.extend(rest.first().into_iter().chain(inner).map(|name| name.text.clone()));
@@ -83,7 +83,7 @@ pub(super) fn read(draft: &mut Draft<'_>, all: Vec<Vec<Name>>) {
         change_group(draft, &words[0], &words[1..]);
     }
     if let Some(word) = shell {
-        let title = format!("`{}` is a command of the shell, no configuration", word.text);
+        let title = format!("`{}` is a shell command, not configuration", word.text);
         draft.report.note("shell", &word.at, title, "");
     }
 }
@@ -93,8 +93,8 @@ fn is_spoilt(draft: &mut Draft<'_>, words: &[Name]) -> bool {
     let Some(word) = words.iter().find(|word| word.text.chars().any(is_unreadable)) else { return false };
     if !draft.report.counts("unreadable") {
         let is_text = !word.text.contains(char::REPLACEMENT_CHARACTER);
-        let title = if is_text { "an invisible character stands in this word" } else { "this word is not UTF-8 text" };
-        draft.report.error("unreadable", &word.at, title, "write the word anew by hand");
+        let title = if is_text { "this word contains an invisible character" } else { "this word is not valid UTF-8" };
+        draft.report.error("unreadable", &word.at, title, "delete the word and retype it");
     }
     true
 }
@@ -141,20 +141,21 @@ pub(super) fn options<'w>(draft: &mut Draft<'_>, words: &'w [Name]) -> Vec<Setti
             // The score that ranks this set among the others.
             _ if word.text.ends_with(':') && words.as_slice().first().is_some_and(|next| next.text == "rule") => {}
             _ if word.text == "rule" => {
-                let title = "rules inside of a resource are not in Hearth";
+                let title = "rules inside a resource are not supported";
                 draft.report.unsupported("rule", &word.at, title, "write one resource for each value, with a location");
                 break;
             }
             _ if word.text.starts_with("--") => {
                 let title = format!("`{}` is an option of pcs, not crm syntax", word.text);
-                let help = "write what pcs made of it: pcs cluster cib prints it, and this reads it";
+                let help = "use the configuration that pcs generated: `pcs cluster cib` prints it, and Hearth can \
+                    read that output";
                 draft.report.error("pcs", &word.at, title, help);
                 words.next();
             }
             _ if draft.report.counts("no-value") => {}
             _ => {
                 let title = format!("`{}` has no value", word.text);
-                let help = "write NAME=VALUE without blanks around =, and quotes around a value with blanks";
+                let help = "write NAME=VALUE without spaces around =, and quote a value that contains spaces";
                 draft.report.unsupported("no-value", &word.at, title, help);
             }
         }
@@ -173,7 +174,7 @@ pub(super) fn amounts(draft: &mut Draft<'_>, options: Vec<Setting<'_>>) -> Vec<(
         match option.value.parse::<i32>() {
             Ok(amount) => found.push((option.name.to_string(), i64::from(amount))),
             Err(_) => {
-                let title = format!("`{}={}`: a whole number is wanted", option.name, option.value);
+                let title = format!("`{}={}`: expected a whole number", option.name, option.value);
                 draft.report.error("bad-value", &option.at, title, "utilization is counted in whole numbers");
             }
         }
@@ -201,7 +202,7 @@ fn primitive(draft: &mut Draft<'_>, words: &[Name], templates: &BTreeMap<String,
         None => match agent(&kind.text) {
             Some(agent) => Primitive { agent, ..Primitive::default() },
             None => {
-                let title = format!("`{}` is no agent", kind.text);
+                let title = format!("`{}` is not a valid agent name", kind.text);
                 draft.report.error(
                     "bad-agent",
                     &kind.at,
@@ -381,8 +382,8 @@ fn node(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
     let Some(name) = id(draft, at, rest, "write: node NAME") else { return };
     let (bare, kind) = name.text.split_once(':').unwrap_or((&name.text, "member"));
     if matches!(kind, "remote" | "ping") {
-        let title = format!("`{}`: a node of kind `{kind}` is not in Hearth", name.text);
-        let help = "ping nodes stand in ha.cf; whatever runs something runs hearthd";
+        let title = format!("`{}`: nodes of type `{kind}` are not supported", name.text);
+        let help = "configure ping nodes in ha.cf; every node that runs resources must run hearthd";
         draft.report.unsupported("not-here", &name.at, title, help);
         return;
     }
@@ -447,9 +448,12 @@ fn change_group(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
             };
             members.insert(at, member.clone());
         }
-        _ => {
-            draft.report.error("incomplete", &how.at, format!("`{}`: add or remove?", how.text), "write: add or remove")
-        }
+        _ => draft.report.error(
+            "incomplete",
+            &how.at,
+            format!("`{}`: expected add or remove", how.text),
+            "write: add or remove",
+        ),
     }
 }
 

@@ -78,8 +78,8 @@ impl<'a> Draft<'a> {
         if let Some(first) = self.ids.get(&id.text) {
             if !self.report.counts("duplicate-id") {
                 let line = self.text[..*first].matches('\n').count() + 1;
-                let title = format!("there is a `{}` already, in line {line}", id.text);
-                self.report.error("duplicate-id", &id.at, title, "give one of the two another name");
+                let title = format!("`{}` is already defined on line {line}", id.text);
+                self.report.error("duplicate-id", &id.at, title, "rename one of them");
             }
             return false;
         }
@@ -111,7 +111,7 @@ impl<'a> Draft<'a> {
         let meant = nearest(&name.text, known.keys().map(String::as_str));
         let meant = meant.map(|meant| format!("; did you mean `{meant}`?")).unwrap_or_default();
         let title = format!("there is no resource `{}`{meant}", name.text);
-        self.report.error("no-resource", &name.at, title, "mend the name, or define the resource");
+        self.report.error("no-resource", &name.at, title, "correct the name, or define the resource");
     }
 
     /// Puts resources into what holds them, and looks up every name.
@@ -152,8 +152,8 @@ impl<'a> Draft<'a> {
                     Some(Some(Element::Primitive(primitive))) => members.push(primitive),
                     Some(Some(other)) => {
                         elements[place.unwrap_or_default()] = Some(other);
-                        let title = format!("`{}` is no primitive", name.text);
-                        self.report.error("bad-member", &name.at, title, "a group holds primitives only");
+                        let title = format!("`{}` is not a primitive", name.text);
+                        self.report.error("bad-member", &name.at, title, "a group can contain only primitives");
                     }
                     Some(None) => self.taken(name),
                     None => self.missing(name, known),
@@ -205,8 +205,8 @@ impl<'a> Draft<'a> {
     }
 
     fn taken(&mut self, name: &Name) {
-        let title = format!("`{}` is in another group or clone already", name.text);
-        self.report.error("bad-member", &name.at, title, "a resource can be in one only");
+        let title = format!("`{}` is already in another group or clone", name.text);
+        self.report.error("bad-member", &name.at, title, "a resource can be in only one");
     }
 
     /// Leaves out what names nothing.
@@ -223,7 +223,7 @@ impl<'a> Draft<'a> {
                     }
                     None => {
                         let help = "write a POSIX extended regular expression of at most 1000 characters, without back-references";
-                        self.report.error("bad-pattern", &pattern.at, "this pattern cannot be read", help);
+                        self.report.error("bad-pattern", &pattern.at, "this pattern is invalid", help);
                     }
                 }
             }
@@ -252,7 +252,7 @@ impl<'a> Draft<'a> {
                 _ => 0,
             };
             if pairs > PAIRS {
-                let title = "the sets of this file mean more than a million pairs";
+                let title = "the resource sets in this file expand to more than a million pairs";
                 self.report.error(
                     "too-many-pairs",
                     &written.constraint.id().at,
@@ -300,7 +300,7 @@ pub(super) fn score(text: &str, at: &core::ops::Range<usize>, report: &mut Repor
         _ => Score::parse(text),
     };
     if score.is_none() && !report.counts("bad-score") {
-        report.error("bad-score", at, format!("`{text}` is no score"), "write a number, inf or -inf");
+        report.error("bad-score", at, format!("`{text}` is not a valid score"), "write a number, inf or -inf");
     }
     score
 }

@@ -61,7 +61,7 @@ fn tests<'w>(
         let Some(next) = words.first().filter(|next| !ends(next)) else { break };
         let is_joint = next.text.eq_ignore_ascii_case("and") || next.text.eq_ignore_ascii_case("or");
         if !is_joint || joint.is_some_and(|joint| !joint.text.eq_ignore_ascii_case(&next.text)) {
-            let title = format!("`{}` cannot stand here in a rule", next.text);
+            let title = format!("`{}` is not allowed at this point in a rule", next.text);
             let help = "join tests with `and` or with `or`; to mix them, write: A and ( B or C )";
             draft.report.error("bad-rule", &next.at, title, help);
             return None;
@@ -104,7 +104,11 @@ fn test(draft: &mut Draft<'_>, words: &[Name], begin: &Name) -> Option<(Test, us
         [name, how, value, ..] => {
             let (kind, how_text) = how.text.split_once(':').unwrap_or(("", &how.text));
             let Some(found) = comparison(how_text) else {
-                return wrong(draft, how, &format!("`{}` compares nothing: eq, ne, lt, lte, gt or gte", how.text));
+                return wrong(
+                    draft,
+                    how,
+                    &format!("`{}` is not a comparison: expected eq, ne, lt, lte, gt or gte", how.text),
+                );
             };
             check_attribute(draft, &name.text, &name.at);
             check_value(draft, value);
@@ -163,7 +167,7 @@ fn time(draft: &mut Draft<'_>, words: &[Name], how: &Name) -> Option<(Test, usiz
     let used = 2 + pairs.len() + usize::from(bare.is_some());
     let Some(when) = date::read(&how.text, pairs.into_iter().chain(named)) else {
         let help = "write: date gt 2030-01-31, date in_range start=... end=..., or date date_spec hours=9-16";
-        draft.report.error("bad-rule", &how.at, "this is no date, and no range of dates", help);
+        draft.report.error("bad-rule", &how.at, "this is not a valid date or date range", help);
         return None;
     };
     Some((Test::Date(when), used))
@@ -172,7 +176,7 @@ fn time(draft: &mut Draft<'_>, words: &[Name], how: &Name) -> Option<(Test, usiz
 /// Refuses a rule on the date: placement never depends on a clock.
 fn no_dates(draft: &mut Draft<'_>, at: &Range<usize>) {
     let help = "let cron run `hearth standby` or `hearth takeover`";
-    draft.report.unsupported("date", at, "rules on date and time are not in Hearth", help);
+    draft.report.unsupported("date", at, "date and time rules are not supported", help);
 }
 
 /// `eq`, `ne` and the like.

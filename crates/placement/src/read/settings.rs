@@ -65,7 +65,7 @@ pub(super) fn add_node(draft: &mut Draft<'_>, node: Node) {
     if draft.node_names.insert(node.name.text.clone()) {
         draft.model.nodes.push(node);
     } else if !draft.report.counts("duplicate-node") {
-        let title = format!("the node `{}` stands here for the second time", node.name.text);
+        let title = format!("the node `{}` is defined twice", node.name.text);
         draft.report.error("duplicate-node", &node.name.at, title, "remove one of the two");
     }
 }

@@ -163,8 +163,8 @@ impl Lexer<'_> {
     }
 
     fn push_unclosed(&mut self, mark: char, word: Name) {
-        let title = alloc::format!("these quotes have no end: {mark}");
-        self.report.error("open-quotes", &word.at, title, "close them in the same line");
+        let title = alloc::format!("this quote is not closed: {mark}");
+        self.report.error("open-quotes", &word.at, title, "close it on the same line");
         if let Some(definition) = self.all.last_mut() {
             definition.open_quote.get_or_insert(definition.words.len());
         }

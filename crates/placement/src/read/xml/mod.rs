@@ -87,10 +87,10 @@ fn report_syntax_error(text: &str, error: &Error, report: &mut Report) {
     let column = text[line..].char_indices().nth((place.col as usize).saturating_sub(1));
     let at = column.map_or(text.len(), |(at, _)| line + at);
     let title = match error {
-        Error::DtdDetected => "a DOCTYPE is not taken".to_string(),
-        other => format!("this is no whole XML: {other}"),
+        Error::DtdDetected => "a DOCTYPE is not supported".to_string(),
+        other => format!("this XML is malformed or incomplete: {other}"),
     };
-    report.error("bad-xml", &(at..at), title, "write it anew: cibadmin -Q > FILE");
+    report.error("bad-xml", &(at..at), title, "export it again: cibadmin -Q > FILE");
 }
 
 /// The state of one translation. Each kind of definition has its methods in a module of its own.
@@ -113,8 +113,8 @@ impl<'a> Translator<'a> {
             _ => None,
         };
         if found.is_none() {
-            let title = format!("`<{}>` holds no configuration of a cluster", root.tag_name().name());
-            report.error("bad-xml", &root.range(), title, "write it with: cibadmin -Q > FILE");
+            let title = format!("`<{}>` contains no cluster configuration", root.tag_name().name());
+            report.error("bad-xml", &root.range(), title, "export it with: cibadmin -Q > FILE");
         }
         found
     }
