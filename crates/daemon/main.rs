@@ -45,7 +45,7 @@ fn daemon(options: Options) -> ExitCode {
     if let Some(file) = &options.director {
         return match hearth_runtime::director::run(&folders, options.node.as_deref(), file) {
             Ok(()) => ExitCode::SUCCESS,
-            Err(error) => trouble(&format!("the virtual servers of {file} are not kept: {error}")),
+            Err(error) => trouble(&format!("cannot manage the virtual servers of {file}: {error}")),
         };
     }
     if !options.check {
@@ -72,7 +72,7 @@ fn daemon(options: Options) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     if let Err(error) = hearth_runtime::director::begin(&folders, &config.cluster.local) {
-        return trouble(&format!("virtual servers cannot be kept: {error}"));
+        return trouble(&format!("cannot manage virtual servers: {error}"));
     }
     let ended = run(config, folders, options.node, env!("CARGO_PKG_VERSION"), options.adopt);
     supervise::end(began, options.supervised, ended).into()

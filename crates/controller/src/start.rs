@@ -87,7 +87,7 @@ fn ledger_params(config: &Config, digest: u64, fresh_identity: NodeIdentity, see
 fn tell_of_start(cluster: &Cluster, fx: &mut Effects, now: Timestamp, had_state: bool, alone: bool) {
     let text = match (had_state, alone) {
         (false, _) => "hearthd started without saved state.",
-        (true, true) => "hearthd started; it ran without its peer before and continues.",
+        (true, true) => "hearthd started; it was running without its peer before, and continues to do so.",
         (true, false) => "hearthd started; its saved state must be confirmed by another node first.",
     };
     fx.events.note(now, Severity::Info, "started", cluster.local().clone(), text.to_owned());

@@ -31,7 +31,7 @@ impl Wait {
     /// Returns the reason as status shows it.
     pub(crate) fn reason(&self) -> String {
         match self {
-            Wait::Local(id) => format!("it waits for {id}"),
+            Wait::Local(id) => format!("it is waiting for {id}"),
             Wait::Absent(Vertex { resource, promoted: false }) => format!("it needs {resource}, which is not running"),
             Wait::Absent(Vertex { resource, .. }) => format!("it needs {resource}, which is not promoted"),
             Wait::Remote { reason, .. } => reason.clone(),

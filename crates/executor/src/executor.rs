@@ -339,17 +339,17 @@ impl Executor {
             return;
         }
         let (kind, text) = match change {
-            AddressChange::Removed => (NoteKind::AddressDisturbed, "somebody removed the address; it is restored"),
+            AddressChange::Removed => (NoteKind::AddressDisturbed, "another program removed the address; restoring it"),
             AddressChange::LifetimeChanged => {
-                (NoteKind::AddressDisturbed, "somebody changed the lifetime of the address; it is corrected")
+                (NoteKind::AddressDisturbed, "another program changed the lifetime of the address; correcting it")
             }
             AddressChange::InterfaceGone => (
                 NoteKind::AddressDisturbed,
-                "its interface is gone; the address is restored when the interface is back",
+                "its interface is gone; the address will be restored when the interface is back",
             ),
             AddressChange::Expired => (
                 NoteKind::AddressExpired,
-                "the address expired in the kernel; it is restored if no other machine uses it",
+                "the address expired in the kernel; it will be restored if no other machine uses it",
             ),
         };
         if change == AddressChange::Expired {
@@ -415,9 +415,9 @@ impl Executor {
             let why = if lost {
                 "the cluster has declared this node lost"
             } else {
-                "no other node acknowledges the heartbeats of this one"
+                "no other node acknowledges this node's heartbeats"
             };
-            let text = format!("{why}: addresses are taken away at once");
+            let text = format!("{why}: removing all addresses immediately");
             let is_seen = |id| self.adoptable.contains_key(id) || self.resources.get(id).is_some_and(Local::is_seen);
             let seen = shut.iter().any(is_seen);
             out.push(ExecutorOutput::Shut(shut));
@@ -440,7 +440,7 @@ impl Executor {
             let Some(it) = self.resources.get_mut(id) else { continue };
             it.set_stopped();
             it.wire_owed = true;
-            let text = "the right to the address was lost for a moment; it is taken again by wire check";
+            let text = "the lease lapsed briefly; the address will be restored if no other machine uses it";
             note(out, NoteKind::AddressExpired, Some(id), text);
         }
     }

@@ -87,11 +87,14 @@ impl Executor {
                 it.announce_at = it.is_address().then_some(now);
                 return match (wanted, equal) {
                     (true, true) => {
-                        note(out, NoteKind::Adopted, Some(id), "found running as it should be: not touched")
+                        note(out, NoteKind::Adopted, Some(id), "found running as expected; leaving it running")
                     }
-                    (true, false) => {
-                        note(out, NoteKind::FoundRunning, Some(id), "found running with other parameters: restarted")
-                    }
+                    (true, false) => note(
+                        out,
+                        NoteKind::FoundRunning,
+                        Some(id),
+                        "found running with different parameters; restarting it",
+                    ),
                     (false, _) if in_maintenance => {
                         note(out, NoteKind::FoundRunning, Some(id), "found running while it is unmanaged")
                     }
@@ -123,7 +126,7 @@ impl Executor {
             out,
             NoteKind::ProbeFailed,
             Some(id),
-            &format!("status check gave no answer, so it may run here: {message}"),
+            &format!("the probe gave no result, so it may be running here: {message}"),
         );
         self.outbox.push(id, op.upto, ReportKind::ProbeFailed { code, message });
     }
@@ -192,7 +195,12 @@ impl Executor {
                     Some(AddressChange::Expired) => {
                         it.state = State::Dirty(Why::Cancelled);
                         it.wire_owed = true;
-                        note(out, NoteKind::AddressExpired, Some(id), "the kernel lifetime ran out while it was taken");
+                        note(
+                            out,
+                            NoteKind::AddressExpired,
+                            Some(id),
+                            "its kernel lifetime expired while the address was being added",
+                        );
                     }
                     Some(change) => self.disturbed(now, id, change, out),
                     None => {}
@@ -211,7 +219,7 @@ impl Executor {
         if op.cancelled || result.outcome == OpOutcome::Cancelled || too_late {
             // Its effect is unknown: a stop follows.
             it.state = State::Dirty(Why::Cancelled);
-            note(out, NoteKind::StartCancelled, Some(id), "its start was cancelled; it is stopped");
+            note(out, NoteKind::StartCancelled, Some(id), "its start was cancelled; stopping it");
         } else if repair {
             it.retry_at = now + REPAIR_PERIOD;
             if !it.trouble_reported {
@@ -337,6 +345,6 @@ pub(crate) fn failure_of(outcome: &OpOutcome) -> Option<(Option<i32>, String)> {
 fn timed_out(message: &str) -> String {
     match message.trim() {
         "" => "timed out".to_string(),
-        said => format!("timed out; it had said: {said}"),
+        said => format!("timed out; output: {said}"),
     }
 }

@@ -69,11 +69,11 @@ impl Executor {
             State::Running if !may_begin => return,
             State::Running => {
                 let spec = it.to_stop();
-                note(out, NoteKind::Starting, Some(id), &format!("moving to {to} while it runs"));
+                note(out, NoteKind::Starting, Some(id), &format!("migrating live to {to}"));
                 return self.order(id, OpAction::MigrateTo, spec, out);
             }
             State::Dirty(Why::Sent) => ReportKind::Sent,
-            _ => ReportKind::MigrationFailed { code: None, message: "it does not run well any more".to_string() },
+            _ => ReportKind::MigrationFailed { code: None, message: "it is no longer running properly".to_string() },
         };
         let upto = self.applied();
         if !self.outbox.any(id, |said| matches!(said, ReportKind::Sent | ReportKind::MigrationFailed { .. })) {
@@ -88,7 +88,7 @@ impl Executor {
                 let has_failed = self.outbox.any(id, |said| matches!(said, ReportKind::MigrationFailed { .. }));
                 has_failed.then_some("its migration has failed")
             }
-            _ => Some("it is on its way here"),
+            _ => Some("it is being migrated to this node"),
         }
     }
 
@@ -115,14 +115,14 @@ impl Executor {
         let took = result.took.as_millis();
         let Some((code, message)) = failure else {
             it.state = State::Dirty(Why::Sent);
-            return note(out, NoteKind::Sent, Some(id), &format!("has left this node after {took} ms, and runs on"));
+            return note(out, NoteKind::Sent, Some(id), &format!("migrated live from this node in {took} ms"));
         };
         if op.action == OpAction::MigrateFrom {
             it.running = Some(op.spec.clone());
         }
         it.state = State::Dirty(Why::Cancelled);
         if !op.cancelled {
-            note(out, NoteKind::MigrationFailed, Some(id), &format!("could not move while it runs: {message}"));
+            note(out, NoteKind::MigrationFailed, Some(id), &format!("live migration failed: {message}"));
             self.outbox.push(id, op.upto, ReportKind::MigrationFailed { code, message });
         }
     }

@@ -118,8 +118,10 @@ impl Executor {
         let spec = it.to_stop();
         let why = match survey.intent(id) {
             Intent::Stop if !self.kept => "stopping (this node may no longer run it)",
-            Intent::Stop => "stopping (not assigned to this node)",
-            _ if matches!(it.state, State::Dirty(Why::StartFailed { .. })) => "stopping, to clean up after its start",
+            Intent::Stop => "stopping (it should no longer run on this node)",
+            _ if matches!(it.state, State::Dirty(Why::StartFailed { .. })) => {
+                "stopping, to clean up after its failed start"
+            }
             _ => "stopping, to restart it",
         };
         if self.tells_first(id, OpAction::Stop, out) {
@@ -162,7 +164,7 @@ impl Executor {
             }
         }
         let (action, text) = match half {
-            Some(Half::Takes(from)) => (OpAction::MigrateFrom, format!("taking it in from {from} while it runs")),
+            Some(Half::Takes(from)) => (OpAction::MigrateFrom, format!("migrating live from {from}")),
             _ => (OpAction::Start, "starting".into()),
         };
         if !repair {
@@ -178,13 +180,13 @@ impl Executor {
             return Hindrance::passing("this node may not start anything now");
         }
         if self.rights.only_again && !it.has_run {
-            return Hindrance::lasting("a node whose heartbeats are refused, or cannot come in, may run it");
+            return Hindrance::lasting("it may be running on a node whose heartbeats are refused or blocked");
         }
         if !it.home {
             return Hindrance::lasting("there is no interface for it");
         }
         if it.retry_at > now {
-            return Hindrance::passing("it failed a moment ago and is tried again soon");
+            return Hindrance::passing("it failed a moment ago and will be retried soon");
         }
         if let Some(failed) = self.halted_by(id, it) {
             return Hindrance::lasting(format!(
@@ -209,11 +211,11 @@ impl Executor {
                     return Hindrance::passing(why);
                 }
             }
-            (None, Some(holder)) => return Hindrance::lasting(format!("it may still run on {holder}")),
+            (None, Some(holder)) => return Hindrance::lasting(format!("it may still be running on {holder}")),
             (None, None) => {}
         }
         if survey.probing {
-            return Hindrance::passing("Hearth first checks what runs here");
+            return Hindrance::passing("Hearth is still probing the resources on this node");
         }
         if let Some(old) = self.predecessor(&it.spec) {
             return Hindrance::passing(format!("it is waiting for {old} to stop"));
@@ -228,7 +230,7 @@ impl Executor {
                     return Hindrance::lasting(format!("another machine uses the address: {hardware}"));
                 }
                 Some(Err(None)) | None => {
-                    return Hindrance::passing("Hearth checks whether another machine uses the address");
+                    return Hindrance::passing("Hearth is checking whether another machine uses the address");
                 }
             }
         }

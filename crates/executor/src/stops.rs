@@ -42,7 +42,7 @@ impl Executor {
         let roles = instance.into_iter().flat_map(|it| self.roles_of(it));
         let ended = roles.filter(|role| role.ends_with_instance && role.op.is_none());
         for role in ended.map(|role| role.spec.id.clone()).collect::<Vec<_>>() {
-            note(out, NoteKind::Stopped, Some(&role), "ended with the stop of its instance");
+            note(out, NoteKind::Stopped, Some(&role), "stopped together with its instance");
             self.confirm_stop(now, &role, op.upto);
         }
     }
@@ -107,9 +107,9 @@ impl Executor {
             _ => {
                 let retry = match response {
                     OnFail::Block => "Hearth will not try again (on-fail=block);",
-                    _ => "Hearth tries again; if that does not help,",
+                    _ => "Hearth will retry; if that does not help,",
                 };
-                report(&format!(". {retry} stop it yourself, then `hearth clear {id}`"));
+                report(&format!(". {retry} stop it yourself, then run `hearth clear {id}`"));
                 if !core::mem::replace(&mut it.trouble_reported, true) || is_news {
                     self.outbox.push(id, op.upto, ReportKind::StopFailed { code, message });
                 }

@@ -198,7 +198,7 @@ impl Executor {
                     if newest.is_some() {
                         continue;
                     }
-                    ReportKind::ProbeFailed { code: None, message: "it may run here since before".into() }
+                    ReportKind::ProbeFailed { code: None, message: "it may still be running here from before".into() }
                 }
                 _ => continue,
             };

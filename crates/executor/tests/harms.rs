@@ -219,7 +219,7 @@ fn started_beside_a_node_that_may_run_it_or_left_down_though_it_ran_here() {
     world.rights(Rights { only_again: true, ..ALL });
     world.assign("web");
     assert_eq!(world.under_way(), Vec::<String>::new());
-    assert!(world.waits("web").is_some_and(|why| why.contains("may run it")));
+    assert!(world.waits("web").is_some_and(|why| why.contains("may be running on a node whose")));
     let mut changed = model(&["db", "web"]);
     changed.groups[0].resources[0].args = vec!["-x".into()];
     world.configure_as(changed);
@@ -670,7 +670,7 @@ fn what_may_still_run_is_not_told_to_a_new_record() {
     world.show();
     assert!(world.out.iter().all(|it| *it != ExecutorOutput::ProbesDone), "{:?}", world.out);
     let said = world.reports();
-    assert!(said.last().is_some_and(|report| report.contains("it may run here since before")), "{said:?}");
+    assert!(said.last().is_some_and(|report| report.contains("it may still be running here from before")), "{said:?}");
     world.deliver();
     assert!(world.record.flag(&"web".into(), &ME.into()).is_some());
 }

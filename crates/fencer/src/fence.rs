@@ -274,22 +274,25 @@ impl Fence {
         let failed = self.failure.as_ref().map(|why| format!(" (it failed before: {why})")).unwrap_or_default();
         if self.confirmed.is_some() {
             let level = self.level();
-            let say = if level.len() > 1 { "say" } else { "says" };
-            let on = self.running.map(|order| format!("; {} switches it on again", name(order.device)));
+            let say = if level.len() > 1 { "report" } else { "reports" };
+            let on = self.running.map(|order| format!("; {} is switching it on again", name(order.device)));
             return format!("{} {say} that {target} was switched off{}", names(level), on.unwrap_or_default());
         }
         if let Some(order) = self.running {
             let so_far = self.level().get(..self.confirmations).filter(|so_far| !so_far.is_empty());
-            let so_far = so_far.map(|so_far| format!("; {} did, and all must", names(so_far))).unwrap_or_default();
+            let so_far =
+                so_far.map(|so_far| format!("; {} succeeded, and all devices must", names(so_far))).unwrap_or_default();
             return format!("{target} is being fenced by {}{so_far}{failed}", name(order.device));
         }
         match self.levels.is_empty() {
             true => format!("{target} must be fenced first, and this node has no fence device for it"),
             false if now < starts_at && self.failure.is_none() => {
-                format!("{target} must be fenced first; this node waits {wait} s for its turn")
+                format!("{target} must be fenced first; this node is waiting {wait} s for its turn")
             }
             false if now < starts_at => {
-                format!("{target} must be fenced first, and every device failed; the next try is in {wait} s{failed}")
+                format!(
+                    "{target} must be fenced first, and every device failed; the next attempt is in {wait} s{failed}"
+                )
             }
             false => format!("{target} must be fenced first{failed}"),
         }

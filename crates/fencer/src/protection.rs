@@ -6,7 +6,7 @@ use alloc::string::{String, ToString};
 /// One sentence on what the configured permits do not protect from (R-PAIR-4). `starts_alone`: R-PAIR-6 holds.
 pub fn protection(policy: Policy, nodes: usize, starts_alone: bool) -> String {
     if nodes < 2 {
-        return "One node: nothing takes over when it fails.".to_string();
+        return "Single node: no other node can take over if it fails.".to_string();
     }
     if policy.fencing && (nodes > 2 || starts_alone) {
         return "Fenced: groups of a lost node fail over once a fence device has confirmed that it is off. If none does, run \
@@ -24,8 +24,8 @@ pub fn protection(policy: Policy, nodes: usize, starts_alone: bool) -> String {
             .to_string();
     }
     if policy.tiebreaker_ping {
-        return "Not fenced: if the nodes lose each other while both still reach the ping targets, both may run everything \
-                until they meet again (split-brain)."
+        return "Not fenced: if the nodes lose each other while both still reach the ping nodes, both may run \
+            everything until they meet again (split-brain)."
             .to_string();
     }
     if policy.tiebreaker_disk {

@@ -108,9 +108,9 @@ pub enum LateCause {
 impl core::fmt::Display for LateCause {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.pad(match self {
-            LateCause::SenderStalled => "it was stalled itself",
+            LateCause::SenderStalled => "the sender was stalled",
             LateCause::ReceiverStalled => "this node was stalled",
-            LateCause::LinkLost => "packets were lost on the way",
+            LateCause::LinkLost => "packets were lost in transit",
         })
     }
 }

@@ -30,7 +30,7 @@ pub fn checkpoint(controller: &Controller) -> Result<Vec<u8>, NoCheckpoint> {
 /// For people: what cannot be read, as when another version wrote it.
 pub fn resume(bytes: &[u8]) -> Result<Controller, String> {
     if !hearth_wire::is_shallow(bytes) {
-        return Err("it is nested too deep".to_owned());
+        return Err("it is nested too deeply".to_owned());
     }
     let bytes = in_parts(bytes).map_err(|error| error.to_string())?;
     minicbor_serde::from_slice(&bytes).map_err(|error| error.to_string())

@@ -35,13 +35,13 @@ pub enum Item {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// Its first line is another one.
-    #[error("it is no recording of hearthd")]
+    #[error("it is not a hearthd recording")]
     Foreign,
     /// It is one of another format.
     #[error("it is a recording in format {0}; this version of hearth reads format 1")]
     Format(String),
     /// It ends before the node's beginning.
-    #[error("it is cut off before its first input")]
+    #[error("it is truncated before its first input")]
     Empty,
     /// Bytes in the middle of it do not fit their sum or mean nothing.
     #[error("it is damaged at byte {0}")]
@@ -195,7 +195,7 @@ fn strange(all: &[u8]) -> ReadError {
 /// What was written down; nothing that is nested so deep that it takes more stack than there is.
 fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, ReadError> {
     if !hearth_wire::is_shallow(bytes) {
-        return Err(ReadError::Unknown("it is nested too deep".to_owned()));
+        return Err(ReadError::Unknown("it is nested too deeply".to_owned()));
     }
     minicbor_serde::from_slice(bytes).map_err(|error| ReadError::Unknown(error.to_string()))
 }

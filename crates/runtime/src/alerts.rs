@@ -72,8 +72,10 @@ impl Alerts {
         });
         let refused = match queue.try_send(job) {
             Ok(()) => return,
-            Err(TrySendError::Full(_)) => format!("{WAITING_MAX} alerts wait for it already: does it hang?"),
-            Err(TrySendError::Closed(_)) => "nobody attends to it any more".to_owned(),
+            Err(TrySendError::Full(_)) => {
+                format!("{WAITING_MAX} alerts are already waiting for it, so it may be hanging")
+            }
+            Err(TrySendError::Closed(_)) => "its delivery task has ended".to_owned(),
         };
         self.post.input(Input::AlertFinished { id, result: Err(refused), took: Duration::ZERO });
     }
@@ -83,7 +85,10 @@ impl Alerts {
         self.queues.clear();
         let ended = async { while self.attendants.join_next().await.is_some() {} };
         if tokio::time::timeout(within, ended).await.is_err() {
-            tracing::warn!("hearthd ends before every alert was told: scripts that still run are ended");
+            tracing::warn!(
+                "hearthd is exiting before all alerts were delivered; terminating the alert scripts that are still \
+                 running"
+            );
         }
     }
 

@@ -201,20 +201,20 @@ impl Client {
             Asker { name, orders: true, sees_secrets: true }
         } else {
             let Ok(_turn) = self.askers.door.try_acquire() else {
-                return say_no(stream, "too many users ask at once", "ask again").await;
+                return say_no(stream, "too many users are connected", "try again").await;
             };
             // Names may come over a network; the daemon answers others meanwhile.
             match tokio::task::spawn_blocking(move || permitted(&credentials)).await {
                 Ok(Some(asker)) => asker,
                 _ => {
-                    let help = format!("ask as root or as a member of group {GROUP}");
-                    return say_no(stream, "this user may not ask the daemon", &help).await;
+                    let help = format!("run the command as root or as a member of group {GROUP}");
+                    return say_no(stream, "this user is not allowed to query the daemon", &help).await;
                 }
             }
         };
         let Ok(seat) = self.askers.seats.clone().try_acquire_owned() else {
             let text = format!("{CLIENTS} clients are connected already");
-            return say_no(stream, &text, "end some of them, or ask again").await;
+            return say_no(stream, &text, "close some of them, or try again").await;
         };
         self.serve(stream, by, seat).await;
     }
@@ -240,8 +240,8 @@ impl Client {
                         .await
                 }
                 Ok(request) if !by.orders && !only_looks(&request) => {
-                    let help = Some(format!("give orders as root or as a member of group {GROUP}"));
-                    write(&mut writer, &refused("this user may look, and order nothing", help)).await
+                    let help = Some(format!("run the command as root or as a member of group {GROUP}"));
+                    write(&mut writer, &refused("this user has read-only access", help)).await
                 }
                 Ok(request) if !by.sees_secrets && changes_files(&request) => {
                     write(&mut writer, &refused("only root may change the files of other nodes", None)).await
@@ -285,8 +285,8 @@ impl Client {
         let _watching = match is_for_long(&request).then(|| self.askers.watching.try_acquire()).transpose() {
             Ok(permit) => permit,
             Err(_) => {
-                let help = "end some of `hearth status --watch` and `hearth timeline --follow`".to_owned();
-                return write(writer, &refused(&format!("{WATCHERS} clients watch already"), Some(help))).await;
+                let help = "close some instances of `hearth status --watch` or `hearth timeline --follow`".to_owned();
+                return write(writer, &refused(&format!("{WATCHERS} clients are already watching"), Some(help))).await;
             }
         };
         if matches!(request, Request::Status | Request::Watch) {
@@ -310,9 +310,9 @@ impl Client {
                 },
                 said = reader.fill_buf() => {
                     if said.is_ok_and(|said| !said.is_empty()) {
-                        let help = Some("wait for the answer, or use another connection".to_owned());
+                        let help = Some("wait for the response, or use another connection".to_owned());
                         // Whether it is taken or not: the request before ends here.
-                        let _ = write(writer, &refused("the request before was not answered yet", help)).await;
+                        let _ = write(writer, &refused("the previous request is still in progress", help)).await;
                     }
                     break Err(io::ErrorKind::BrokenPipe.into());
                 }

@@ -54,14 +54,16 @@ pub fn run(
     let written_ago = written_ago(&folders.state);
     let (storage, found) = Storage::open(&folders.state)?;
     if let Some(damage) = &found.damage {
-        tracing::error!("{damage}. This node comes back as a new member");
+        tracing::error!("{damage}. This node will rejoin as a new member");
     }
     if found.torn {
-        tracing::warn!("the last line of the log was cut short, by a power cut; it was never acted on");
+        tracing::warn!(
+            "the last line of the replicated log was truncated, probably by a power cut; it had not taken effect"
+        );
     }
     let opened = Volatile::open(&folders.run);
     let Volatile { lease, note, left: (volatile, volatile_lease) } =
-        opened.map_err(machine(&format!("the run folder {} cannot be used", folders.run.display())))?;
+        opened.map_err(machine(&format!("the run directory {} cannot be used", folders.run.display())))?;
     let numbers = random().map_err(machine("/dev/urandom cannot be read"))?;
     let has_predecessor = volatile.is_some() || volatile_lease.is_some();
     let start = Start {
@@ -78,21 +80,21 @@ pub fn run(
         now: clock::now(),
         version: version.to_owned(),
     };
-    let history = History::start(&folders.state, start.incarnation).map_err(machine("no thread can be started"))?;
+    let history = History::start(&folders.state, start.incarnation).map_err(machine("cannot start a thread"))?;
     let recorder = config.cluster.record.and_then(|size| record(&folders, size, &start));
     let controller = Controller::new(start).map_err(|error| match error {
         StartError::State(error) => DaemonError::State { folder: folders.state.display().to_string(), error },
     })?;
-    become_subreaper().map_err(machine("orphans of scripts cannot be watched"))?;
+    become_subreaper().map_err(machine("cannot become the subreaper of scripts"))?;
     let agent = Arc::new(AddressAgent::new().map_err(machine("addresses cannot be managed (netlink)"))?);
     if has_predecessor {
         agent.inherit_unmarked().map_err(machine("addresses cannot be listed (netlink)"))?;
     }
-    let (post, mailbox) = mailbox().map_err(machine("threads cannot be connected"))?;
+    let (post, mailbox) = mailbox().map_err(machine("cannot create the channel between threads"))?;
     let (orders, ordered) = tokio::sync::mpsc::unbounded_channel();
     let realtime = config.cluster.realtime.then_some(config.cluster.rtprio);
     urgent::here(realtime);
-    let persists = store(storage, post.clone(), realtime).map_err(machine("no thread can be started"))?;
+    let persists = store(storage, post.clone(), realtime).map_err(machine("cannot start a thread"))?;
     let core = Core {
         controller,
         voice: SharedVoice::new(Media::new(&config.cluster.media), ring, config.cluster.timing),
@@ -112,17 +114,17 @@ pub fn run(
         .max_blocking_threads(8)
         .thread_stack_size(STACK)
         .build()
-        .map_err(machine("the runtime cannot be made"))?;
+        .map_err(machine("cannot create the async runtime"))?;
     let ended = runtime.block_on(async {
         let main = Main::start(config, (log, history), folders, (node, version), post, agent)
-            .map_err(machine("the network cannot be watched"))?;
+            .map_err(machine("cannot monitor the network (hearthd needs CAP_NET_ADMIN and CAP_NET_RAW)"))?;
         let (done, finished) = tokio::sync::oneshot::channel();
         std::thread::Builder::new()
             .name("decisions".into())
             .stack_size(STACK)
             // The receiver is gone only if the main thread ended first.
             .spawn(move || drop(done.send(threads::decide(core))))
-            .map_err(machine("no thread can be started"))?;
+            .map_err(machine("cannot start a thread"))?;
         main.serve(Orders::new(ordered, note), finished).await.map_err(machine("the heartbeat thread failed"))
     });
     // Scripts that still run keep running; they are no child of this runtime's shutdown.
@@ -134,7 +136,7 @@ pub fn run(
 fn record(folders: &Folders, size: u64, start: &Start) -> Option<Recorder> {
     let folder = folders.state.join("recording");
     let begun = Recorder::start(&folder, size, start);
-    begun.inspect_err(|error| tracing::warn!("this run is not recorded: {}: {error}", folder.display())).ok()
+    begun.inspect_err(|error| tracing::warn!("this run is not being recorded: {}: {error}", folder.display())).ok()
 }
 
 fn random() -> io::Result<[u64; 3]> {

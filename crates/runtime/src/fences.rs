@@ -144,7 +144,7 @@ pub(crate) fn start(
                 check(device, others, &order, (&manuals, &joining), &name).await
             }
             Some(device) => run(device, &order, own, &manuals, &joining).await,
-            None => Err("the files were changed meanwhile".to_owned()),
+            None => Err("the configuration changed in the meantime".to_owned()),
         };
         if own.is_some() {
             joining.running.send_modify(|running| *running -= 1);
@@ -174,7 +174,7 @@ async fn check(
     let said = run(device, order, None, manuals, joining).await?;
     joining.keep(name, node, &shown);
     if is_on && shown.called_off.load(Ordering::Relaxed) {
-        return Err(format!("it calls {node} off while {node} is running: it controls another machine, or none"));
+        return Err(format!("it reports {node} as off while {node} is running: it controls another machine, or none"));
     }
     for (other, mut device) in others {
         if device.way == Way::Agent {
@@ -200,7 +200,7 @@ async fn run(
         match manuals.of(&device.program, *task).await {
             Ok(manual) => device.manual = Some(manual),
             Err(why) if own.is_some() && fence::may_be_asked(&device.program) => return Err(why),
-            Err(why) if *task == FenceTask::Check => note = format!("; what it knows is not known: {why}"),
+            Err(why) if *task == FenceTask::Check => note = format!("; its metadata could not be read: {why}"),
             Err(_) => {}
         }
     }
@@ -256,15 +256,17 @@ pub fn foreseen(fencing: &Fencing) -> Vec<String> {
             && fence::may_be_asked(program)
             && let Err(why) = runtime.block_on(manuals.of(program, FenceTask::Check))
         {
-            lines.push(format!("{}: its program does not say what it can do: {why}", written.name));
+            lines.push(format!("{}: cannot read the metadata of its program: {why}", written.name));
         }
         if let Some(advised) = fencing.advised.get(&written.name).and_then(|timeouts| timeouts.get("off")) {
             let (name, allowed) = (&written.name, fencing.time_for(written, FenceTask::Reboot));
             lines.push(match allowed < *advised {
                 true => {
-                    format!("{name}: its meta-data ask for {advised:?}, but the configured timeout is only {allowed:?}")
+                    format!(
+                        "{name}: its metadata recommends {advised:?}, but the configured timeout is only {allowed:?}"
+                    )
                 }
-                false => format!("{name}: its meta-data ask for {advised:?}; its timeout is {allowed:?}"),
+                false => format!("{name}: its metadata recommends {advised:?}; its timeout is {allowed:?}"),
             });
         }
         for target in written.targets.keys() {

@@ -119,7 +119,7 @@ impl Log {
             ),
         }
         if tracing_subscriber::registry().with(layers).try_init().is_err() {
-            notes.push("the log was set up before".into());
+            notes.push("logging was already initialized".into());
         }
         (log, notes)
     }
@@ -197,7 +197,7 @@ impl EventLog {
     pub(crate) fn renew(&mut self) {
         let suppressed = self.limit.renew(Instant::now());
         if suppressed > 0 {
-            tracing::warn!(suppressed, "{suppressed} lines of the last second were left out");
+            tracing::warn!(suppressed, "{suppressed} log lines were suppressed in the last second");
         }
     }
 

@@ -90,7 +90,7 @@ impl Main {
         tokio::spawn(control::serve(listener, askers.clone(), post.clone(), main));
         tokio::spawn(async {
             if let Err(error) = Reaper::prompt().run().await {
-                tracing::warn!("orphans of scripts are not reaped: {error}");
+                tracing::warn!("cannot reap orphaned script processes: {error}");
             }
         });
         let pings = ping(&config, &post);
@@ -157,7 +157,7 @@ impl Main {
                             ToMain::Output(output) => reason = self.obey(*output).or(reason),
                             ToMain::GivesUp(ips) => self.agent.give_up_soon(&ips),
                             ToMain::LastWords(what, done) => {
-                                tracing::error!("this machine resets itself now: {what} has not stopped");
+                                tracing::error!("resetting this machine now: {what} has not stopped");
                                 self.history.sync(done);
                             }
                         }
@@ -303,7 +303,7 @@ impl Main {
         }
         let reply = self.take_over(&reading.by, reading.began, files);
         match &reply {
-            Reply::Refused { reason, .. } => tracing::error!("the files were not taken over:\n{reason}"),
+            Reply::Refused { reason, .. } => tracing::error!("the configuration was not reloaded:\n{reason}"),
             Reply::Done { text, .. } => text.lines().for_each(|line| tracing::info!("{}", line.trim_start())),
             _ => {}
         }
@@ -327,13 +327,13 @@ impl Main {
 
     /// Uses the files; a bad one is refused whole.
     fn take_over(&mut self, by: &str, began: Instant, files: Files) -> Reply {
-        let way = "nothing was changed; mend the files and reload again";
+        let way = "nothing was changed; fix the files and reload again";
         let refused = |reason: String| Reply::Refused { reason, help: Some(way.into()), quorum: false };
         let mut fresh = match files {
             Ok(good) => good,
             Err(DaemonError::Complaints(text)) => {
                 let reason = format!("the files have errors, so nothing was changed\n\n{text}");
-                let help = Some(format!("{way}: `hearth check` shows every complaint with its place"));
+                let help = Some(format!("{way}: `hearth check` shows every error with its location"));
                 return Reply::Refused { reason, help, quorum: false };
             }
             Err(error) => return refused(error.to_string()),
@@ -397,7 +397,7 @@ fn ping(config: &Config, post: &Post) -> JoinHandle<()> {
     let post = post.clone();
     tokio::spawn(async move {
         if let Err(error) = pings::run(targets, every, post).await {
-            tracing::error!("ping nodes cannot be asked: {error}");
+            tracing::error!("cannot ping the ping nodes: {error}");
         }
     })
 }

@@ -90,7 +90,7 @@ impl Network {
     pub(crate) fn adopt(&self, resources: &[ResourceSpec], media: &[Medium]) {
         let snapshot = match Snapshot::read() {
             Ok(snapshot) => snapshot,
-            Err(error) => return tracing::warn!("no address is adopted, because they cannot be listed: {error}"),
+            Err(error) => return tracing::warn!("cannot adopt addresses, because they cannot be listed: {error}"),
         };
         let path = |medium: &Medium| {
             let (interface, destination) = match medium {
@@ -209,7 +209,7 @@ impl Network {
     }
 
     async fn watch_again(&mut self, why: &str) {
-        tracing::warn!("the kernel's network events were lost ({why}); they are followed anew");
+        tracing::warn!("the kernel's network events were lost ({why}); subscribing again");
         tokio::time::sleep(AGAIN).await;
         match Watch::start(self.agent.held()) {
             Ok((_, events)) => {
@@ -217,7 +217,7 @@ impl Network {
                 self.post.send(News::Interfaces);
                 self.look_for_homes();
             }
-            Err(error) => tracing::error!("the kernel's network events cannot be followed: {error}"),
+            Err(error) => tracing::error!("cannot subscribe to the kernel's network events: {error}"),
         }
     }
 
@@ -310,7 +310,7 @@ fn answered(post: &Post, answer: AskEvent<Subject>) {
             post.input(Input::PeerAnswered { node, hardware });
         }
         AskEvent::Proxy { hardware, .. } => {
-            tracing::warn!("{hardware} answers for addresses that nobody has (proxy ARP); its answers are ignored");
+            tracing::warn!("{hardware} answers for unused addresses (proxy ARP); its answers are ignored");
         }
         AskEvent::Trouble { key: Subject::Peer(..), .. } => {}
     }

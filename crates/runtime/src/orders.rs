@@ -32,7 +32,7 @@ impl Orders {
         if let Some(text) = orders.iter().rev().find_map(noted)
             && let Err(error) = self.note.write(text)
         {
-            tracing::warn!("the note for the next daemon cannot be written: {error}");
+            tracing::warn!("cannot write the handover file for the next hearthd: {error}");
         }
         orders.retain(|order| noted(order).is_none());
         Some(orders)

@@ -87,8 +87,8 @@ impl Fresh {
             && config.cluster.nodes != change.applied_to(&old.cluster.nodes)
         {
             let reason =
-                format!("the `node` lines of ha.cf cannot be changed for {}: write them by hand", change.node());
-            return Err(DaemonError::Configuration(format!("{reason}, on every node, and `hearth reload`")));
+                format!("the `node` lines of ha.cf cannot be changed for {}: edit them by hand", change.node());
+            return Err(DaemonError::Configuration(format!("{reason} on every node, then run `hearth reload`")));
         }
         check.needs_restart = reload_refusals(old, &config);
         // Nodes with a new name do not recognise those with the old one, so they cannot be restarted in turn.
@@ -115,8 +115,9 @@ impl Fresh {
     /// Reads the files, and asks the core loop whether they would harm what runs. If they would not, and the job is to be
     /// committed, its edit is written.
     pub(crate) async fn read(running: Running, post: Post, job: Job) -> Files {
-        let failed =
-            |error: &dyn std::fmt::Display| DaemonError::Configuration(format!("reading them failed: {error}"));
+        let failed = |error: &dyn std::fmt::Display| {
+            DaemonError::Configuration(format!("reading the configuration failed: {error}"))
+        };
         let (keys, folders, graph) =
             (running.config.keys.clone(), running.folders.clone(), running.config.graph.clone());
         let (done, opened) = tokio::sync::oneshot::channel();
@@ -132,7 +133,7 @@ impl Fresh {
             .spawn(read)
             .map_err(|error| failed(&error))?;
         let opened = tokio::time::timeout(READ_WITHIN, opened).await.map_err(|_| {
-            let why = "a disk that they lie on, or the name server for a host that they name, does not answer";
+            let why = "their disk is not responding, or the name server for a host name in them is not";
             DaemonError::Configuration(format!("the files were not read within {READ_WITHIN:?}: {why}"))
         })?;
         let (fresh, job) = opened.map_err(|error| failed(&error))?;
@@ -229,7 +230,8 @@ fn require_unedited(running: &Running) -> Result<(), DaemonError> {
     if config == running.config {
         return Ok(());
     }
-    let text = "the files here differ from what runs: `hearth reload` first, or put them back";
+    let text =
+        "the files on this node differ from the running configuration: run `hearth reload` first, or restore them";
     Err(DaemonError::Configuration(text.to_owned()))
 }
 
@@ -280,7 +282,9 @@ pub(crate) struct Reading {
 /// Waits until the files were read; for ever where none are being read.
 pub(crate) async fn has_read(reading: &mut Option<Reading>) -> Files {
     let Some(reading) = reading else { return std::future::pending().await };
-    let failed = |error: tokio::task::JoinError| DaemonError::Configuration(format!("reading them failed: {error}"));
+    let failed = |error: tokio::task::JoinError| {
+        DaemonError::Configuration(format!("reading the configuration failed: {error}"))
+    };
     (&mut reading.task).await.unwrap_or_else(|error| Err(failed(error)))
 }
 
@@ -301,9 +305,9 @@ pub(crate) fn try_realtime(old: &ClusterConfig, new: &ClusterConfig) -> Result<(
     let tried = std::thread::Builder::new().stack_size(STACK).spawn(move || sys::realtime(sys::HERE, priority));
     // A thread that makes one system call does not panic.
     let tried = tried.and_then(|thread| thread.join().unwrap_or_else(|_| Err(std::io::Error::other("it panicked"))));
-    tried.map_err(|error| format!("real-time priority {priority} is refused ({error}): write `realtime no`"))?;
+    tried.map_err(|error| format!("real-time priority {priority} is refused ({error}): set `realtime no` in ha.cf"))?;
     if !old.realtime {
-        sys::lock_memory().map_err(|error| format!("memory cannot be locked ({error}): write `realtime no`"))?;
+        sys::lock_memory().map_err(|error| format!("memory cannot be locked ({error}): set `realtime no` in ha.cf"))?;
     }
     Ok(())
 }
@@ -327,15 +331,16 @@ pub(crate) fn changes(old: &Config, new: &Config, review: &Review) -> Vec<String
     ];
     let parts = parts.into_iter().filter(|(_, differs)| *differs);
     let mut changed: Vec<String> = parts.map(|(what, _)| format!("ha.cf: {what}")).collect();
-    changed
-        .extend(b.nodes.iter().filter(|node| !a.nodes.contains(node)).map(|node| format!("ha.cf: node {node} is new")));
     changed.extend(
-        a.nodes.iter().filter(|node| !b.nodes.contains(node)).map(|node| format!("ha.cf: node {node} is gone")),
+        b.nodes.iter().filter(|node| !a.nodes.contains(node)).map(|node| format!("ha.cf: node {node} was added")),
+    );
+    changed.extend(
+        a.nodes.iter().filter(|node| !b.nodes.contains(node)).map(|node| format!("ha.cf: node {node} was removed")),
     );
     let new_media = b.media.iter().filter(|medium| !a.media.contains(medium));
-    changed.extend(new_media.map(|medium| format!("ha.cf: {medium} is new")));
+    changed.extend(new_media.map(|medium| format!("ha.cf: {medium} was added")));
     let gone = a.media.iter().filter(|medium| !b.media.contains(medium));
-    changed.extend(gone.map(|medium| format!("ha.cf: {medium} is gone")));
+    changed.extend(gone.map(|medium| format!("ha.cf: {medium} was removed")));
     if old.hooks != new.hooks {
         changed.push("haresources: notify::".to_owned());
     }
@@ -350,10 +355,10 @@ pub(crate) fn changes(old: &Config, new: &Config, review: &Review) -> Vec<String
         changed.extend(review.differences.iter().cloned());
     }
     if changed.is_empty() && old.resources != new.resources {
-        changed.push("the resources in these files are now those that the cluster runs".into());
+        changed.push("the resources in these files now match the running configuration".into());
     }
     if changed.is_empty() && old != new {
-        changed.push("the order of lines, or what takes effect with the next start".into());
+        changed.push("only the order of lines, or settings that take effect at the next start".into());
     }
     if changed.is_empty() {
         changed.push("nothing differs".into());

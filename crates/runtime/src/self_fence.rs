@@ -26,16 +26,16 @@ pub fn refusal() -> Option<String> {
     };
     match known() {
         Ok([pids, network, first]) => judge(&pids, &network, &first, Path::new(TRIGGER).exists()),
-        Err(error) => Some(format!("it cannot be seen whether this is a container ({error})")),
+        Err(error) => Some(format!("cannot determine whether this is a container ({error})")),
     }
 }
 
 fn judge(pids: &str, network: &str, first: &str, trigger: bool) -> Option<String> {
     if pids != FIRST_PIDS {
-        return Some("this is a container: the reset would be that of its host".into());
+        return Some("this is a container, so the reset would hit its host".into());
     }
     if network != first {
-        return Some("this is a network namespace: the reset would be that of the machine around it".into());
+        return Some("this is a network namespace, so the reset would hit the whole machine".into());
     }
     (!trigger).then(|| format!("this kernel has no {TRIGGER} (CONFIG_MAGIC_SYSRQ)"))
 }
@@ -61,7 +61,7 @@ impl Trigger {
     /// Resets the machine; returns only where that failed.
     pub(crate) fn pull(&mut self) -> String {
         match self.0.write_all(b"b") {
-            Ok(()) => "the kernel took the order to reset this machine and did not".into(),
+            Ok(()) => "the kernel accepted the reset command but did not reset this machine".into(),
             Err(error) => format!("the kernel refuses to reset this machine ({error})"),
         }
     }

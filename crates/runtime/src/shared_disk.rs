@@ -26,10 +26,10 @@ impl SharedDisk {
         let flags = libc::O_DIRECT | libc::O_DSYNC | libc::O_CLOEXEC;
         let opened = File::options().read(true).write(true).custom_flags(flags).open(path);
         let file = opened.map_err(|error| format!("it cannot be opened: {error}"))?;
-        let kind = fstat(file.as_fd()).map_err(|error| format!("it cannot be looked at: {error}"))?.st_mode;
+        let kind = fstat(file.as_fd()).map_err(|error| format!("it cannot be accessed: {error}"))?.st_mode;
         match SFlag::from_bits_truncate(kind) & SFlag::S_IFMT {
             SFlag::S_IFBLK | SFlag::S_IFREG => Ok(SharedDisk { file, room: Vec::new() }),
-            _ => Err("it is no block device".to_owned()),
+            _ => Err("it is not a block device".to_owned()),
         }
     }
 

@@ -23,9 +23,9 @@ impl Signers {
         let using = self.0.iter().filter(|(_, (key, at))| gone.contains(key) && now.since(*at) < deadtime);
         let line = |(peer, (key, _)): (&NodeName, &(u8, Timestamp))| {
             format!(
-                "{peer} still signs with key {key}, which authkeys would not have any more: its packets would be refused \
-                 and it would be taken for dead; write a key that all nodes have after `auth`, reload {peer} with that, \
-                 then take key {key} out"
+                "{peer} still signs with key {key}, which the new authkeys lacks, so its packets would be refused and \
+                 it would be declared dead; set `auth` to a key that all nodes have, reload {peer}, then remove key \
+                 {key}"
             )
         };
         using.map(line).collect()

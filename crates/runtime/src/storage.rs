@@ -95,7 +95,7 @@ impl Storage {
             Ok(read) => read,
             Err(damage) => {
                 let aside = set_aside(directory).map_err(at(directory))?;
-                let damage = format!("{damage}; the files are in {} now", aside.display());
+                let damage = format!("{damage}; the files were moved to {}", aside.display());
                 (Found { damage: Some(damage), ..Found::default() }, 0, 0)
             }
         };
@@ -209,7 +209,7 @@ fn look(directory: &Path) -> Result<Result<(Found, u64, usize), String>, Storage
     let state = found.state.take().map(open);
     let log: Option<Vec<String>> = std::mem::take(&mut found.log).into_iter().map(open).collect();
     let (Some(log), None | Some(Some(_))) = (log, &state) else {
-        return Ok(Err(damaged("key", "the state was written with another one".to_owned())));
+        return Ok(Err(damaged("key", "the state was written with a different key".to_owned())));
     };
     (found.state, found.log) = (state.flatten(), log);
     Ok(whole.map(|whole| (found, generation, whole)).map_err(|what| damaged(LOG, what)))
@@ -219,7 +219,7 @@ fn look(directory: &Path) -> Result<Result<(Found, u64, usize), String>, Storage
 fn parse_state(bytes: Vec<u8>) -> Result<(u64, String), &'static str> {
     let text = String::from_utf8(bytes).map_err(|_| "it is not text")?;
     let (head, body) = text.split_once('\n').ok_or("it has no first line")?;
-    let generation = header(head, body).ok_or("its checksum does not fit")?;
+    let generation = header(head, body).ok_or("its checksum does not match")?;
     Ok((generation, body.to_owned()))
 }
 
@@ -288,7 +288,7 @@ fn parse_log(bytes: &[u8], generation: u64, found: &mut Found) -> Result<usize, 
             }
             // Only the last write can be torn: a whole line after it means that the disk changed what it had.
             None if whole_line_after(&bytes[at..]) => {
-                return Err(format!("line {} does not fit its checksum", lines.len() + 1));
+                return Err(format!("line {} does not match its checksum", lines.len() + 1));
             }
             None => {
                 found.torn = true;
@@ -392,10 +392,10 @@ mod tests {
     fn r_ledger_3_damaged_files_are_set_aside_as_they_are_and_the_node_begins_without_state() {
         type Damage = fn(&Path);
         let damages: [(&str, Damage, &str); 5] = [
-            ("state", |folder| append(&folder.join(STATE), b"x"), "its checksum does not fit"),
+            ("state", |folder| append(&folder.join(STATE), b"x"), "its checksum does not match"),
             ("state", |folder| std::fs::write(folder.join(STATE), [0xff, 0xfe, b'\n']).unwrap(), "it is not text"),
             ("state", |folder| std::fs::write(folder.join(STATE), "").unwrap(), "it has no first line"),
-            ("log", |folder| flip(&folder.join(LOG)), "line 2 does not fit its checksum"),
+            ("log", |folder| flip(&folder.join(LOG)), "line 2 does not match its checksum"),
             ("log", |folder| std::fs::remove_file(folder.join(STATE)).unwrap(), "an old copy"),
         ];
         for (name, damage, said) in damages {

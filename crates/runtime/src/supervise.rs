@@ -78,8 +78,8 @@ pub fn supervise(mut command: impl FnMut() -> Command) -> io::Result<u8> {
             _ => {}
         }
         false_starts = if began.elapsed() >= SOUND { 0 } else { false_starts + 1 };
-        let said = code.map_or_else(|| "was killed".to_owned(), |code| format!("ended with code {code}"));
-        eprintln!("hearthd {said} after {:?}; it is started again", began.elapsed());
+        let said = code.map_or_else(|| "was killed".to_owned(), |code| format!("exited with code {code}"));
+        eprintln!("hearthd {said} after {:?}; restarting it", began.elapsed());
         if false_starts > AT_ONCE {
             let pause = (PAUSE * (1 << (false_starts - AT_ONCE - 1).min(8))).min(LONGEST);
             if paused(&signals, pause)? {

@@ -35,7 +35,7 @@ struct Seal {
 
 impl Seal {
     fn new(key: &[u8], salt: [u8; SALT]) -> io::Result<Seal> {
-        let key: &[u8; 32] = key.try_into().map_err(|_| io::Error::other("the key is none"))?;
+        let key: &[u8; 32] = key.try_into().map_err(|_| io::Error::other("the key is invalid"))?;
         Ok(Seal { cipher: Aes128Siv::new(key.into()), salt, pieces: 0 })
     }
 
@@ -246,7 +246,7 @@ pub fn recording(path: &Path) -> io::Result<Vec<u8>> {
                 former(key, &sealed[..SALT], &sealed[SALT..]).filter(|plain| plain.starts_with(hearth_recording::MAGIC))
             }
         });
-        let why = "it holds passwords out of haresources, so only the machine that wrote it can read it";
+        let why = "it contains passwords from haresources, so only the machine that wrote it can read it";
         plain.extend(opened.ok_or_else(|| io::Error::other(why))?);
     }
     Ok(plain)

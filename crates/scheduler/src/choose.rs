@@ -131,7 +131,7 @@ impl<'a> Planner<'a> {
         let waiting = self.record.nodes.iter().filter(|(_, node)| node.unclean.is_some() && node.probed);
         for node in waiting.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             // Refused while a flag is left: then it is too early.
-            let reason = format!("{node} has confirmed that nothing of the split runs there");
+            let reason = format!("{node} has confirmed that it has stopped everything it ran during the split");
             let _ = self.act(Entry::Confirmed { node }, Cause::Confirmed, &reason);
         }
     }
@@ -176,7 +176,7 @@ impl<'a> Planner<'a> {
             Management::Maintenance => return self.leave_alone(group, current.as_ref(), "is in maintenance"),
         }
         if let Some(it) = self.record.migration_of(&group.id).filter(|it| it.is_under_way()) {
-            let way = format!("it moves from {} to {} while it runs", it.from, it.to);
+            let way = format!("it is moving from {} to {} by live migration", it.from, it.to);
             return (self.reason_of(group), Some(way));
         }
         if let Some(outcome) = self.keep_disabled(group, current.as_ref()) {

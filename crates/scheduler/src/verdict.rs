@@ -107,7 +107,7 @@ pub(crate) fn obstacle_by(
     }
     let closes = |named: &NodeName| named.is_nobody() && !record.nodes.contains_key(named);
     if !group.preferred.contains(name) && group.preferred.iter().any(closes) {
-        return leave_at_once(Cause::Witness, "is not to run it");
+        return leave_at_once(Cause::Witness, "is not one of its allowed nodes");
     }
     if general.now.is_some() {
         return general.now.clone();
@@ -256,7 +256,7 @@ fn waits_for_people(record: &Record, view: &Alive, group: &GroupSpec, name: &Nod
     let holding = |member: &ResourceSpec| record.holding_failure(&view.failing, &member.id, name);
     let (id, (action, on_fail, failure)) = group.resources.iter().find_map(|it| Some((&it.id, holding(it)?)))?;
     let fail = if action == OpAction::Start { "fail to start" } else { "fail" };
-    let so = if on_fail == OnFail::Stop { "stays stopped" } else { "is left as it is" };
+    let so = if on_fail == OnFail::Stop { "stays stopped" } else { "is left untouched" };
     Some(format!("had {id} {fail}{}, which {so} (on_fail {on_fail}) until `hearth clear {id}`", said(&failure.message)))
 }
 

@@ -55,18 +55,18 @@ pub enum Fault {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum Refusal {
     /// Does not begin with [`MAGIC`].
-    #[error("not a packet of Hearth")]
+    #[error("not a Hearth packet")]
     NotOurs,
     /// Begins like ours but ends before its tag does.
-    #[error("the packet is cut short")]
+    #[error("the packet is truncated")]
     Short,
     /// Longer than [`LONGEST_PACKET`].
     #[error("the packet is longer than {LONGEST_PACKET} bytes")]
     TooLong,
     /// Written in a wire version that this daemon does not read (R-WIRE-6).
     #[error(
-        "wire version {found} is not understood here (understood: {OLDEST_VERSION} to {newest}); {}",
-        if found > newest { way_to_newer(*newest) } else { "upgrade its sender" }
+        "protocol version {found} is not supported here (supported: {OLDEST_VERSION} to {newest}); {}",
+        if found > newest { way_to_newer(*newest) } else { "upgrade the sender" }
     )]
     Version {
         /// Version that the packet names.
@@ -75,13 +75,13 @@ pub enum Refusal {
         newest: u8,
     },
     /// Marked with another cluster's name (R-WIRE-5).
-    #[error("it belongs to another cluster on the same wire; give the clusters different ports or addresses")]
+    #[error("it belongs to another cluster on the same network; give the clusters different ports or addresses")]
     OtherCluster,
     /// Names a key that authkeys does not list.
     #[error("it is signed with key {0}, which authkeys does not list; add the key on this node")]
     UnknownKey(u8),
     /// The tag does not fit: damage, a forgery, or a different text under the same key index.
-    #[error("its tag does not fit key {0}; compare authkeys of both nodes")]
+    #[error("its signature does not match key {0}; compare authkeys on both nodes")]
     BadTag(u8),
     /// Authentic, but not a message that we can read.
     #[error("it is authentic but its content cannot be read; the sender may be newer")]
@@ -170,7 +170,7 @@ fn encode(version: u8, message: &Message, out: &mut Vec<u8>) -> bool {
 
 /// What lets a daemon speak a newer version than `newest`.
 fn way_to_newer(newest: u8) -> &'static str {
-    if newest < NEWEST_VERSION { "take `wire_version` out of ha.cf on this node" } else { "upgrade this node" }
+    if newest < NEWEST_VERSION { "remove `wire_version` from ha.cf on this node" } else { "upgrade this node" }
 }
 
 /// Why no ring could be made.
@@ -180,7 +180,7 @@ pub enum RingError {
     #[error("authkeys signs with key {0} but does not list it")]
     NoSigningKey(u8),
     /// The method cannot take this key text.
-    #[error("the text of key {0} does not suit its method")]
+    #[error("the value of key {0} is not valid for its method")]
     BadKey(u8),
 }
 

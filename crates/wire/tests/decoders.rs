@@ -76,11 +76,11 @@ fn a_ring_that_is_held_at_an_older_version_refuses_the_newer_by_name() {
     let refusal = old.open(&packet).expect_err("not spoken");
     assert_eq!(refusal, Refusal::Version { found: 2, newest: 1 });
     let text =
-        "wire version 2 is not understood here (understood: 1 to 1); take `wire_version` out of ha.cf on this node";
+        "protocol version 2 is not supported here (supported: 1 to 1); remove `wire_version` from ha.cf on this node";
     assert_eq!(refusal.to_string(), text);
     packet[4] = hearth_wire::NEWEST_VERSION + 1;
     let text = new.open(&packet).expect_err("not spoken").to_string();
-    assert!(text.ends_with(&format!("(understood: 1 to {NEWEST_VERSION}); upgrade this node")), "{text}");
+    assert!(text.ends_with(&format!("(supported: 1 to {NEWEST_VERSION}); upgrade this node")), "{text}");
 }
 
 /// R-WIRE-3: the receiver checks with the key that the packet names, whatever it signs with itself.

@@ -89,14 +89,14 @@ pub(crate) fn is_listed_already(cluster: &Cluster, change: &ListChange) -> Optio
         return None;
     }
     let runs = *node == *cluster.local() || cluster.members().is_alive(node);
-    let state = if runs { "and runs" } else { "but offline: start hearthd on it" };
-    let text = format!("Nothing to do: {node} is a node of this cluster already, {state}.");
+    let state = if runs { "and is online" } else { "but offline: start hearthd on it" };
+    let text = format!("Nothing to do: {node} is already a node of this cluster, {state}.");
     Some(Reply::Done { text, took_ms: 0, notes: Vec::new() })
 }
 
 /// What follows from what was said: an answer, or the next phase when all have answered.
 fn judge_said(now: Timestamp, order: &mut Order, machines: &[NodeName]) -> Option<Reply> {
-    let again = "fix that, then run the same command again: nodes that have done it already stay as they are";
+    let again = "fix that, then run the same command again: nodes that already have the change are not affected";
     let failed = order.said.iter().find_map(|(name, said)| Some((name, said.as_ref().err()?)));
     let commit = order.phase == Phase::Doing;
     if let Some((name, why)) = failed {
@@ -136,19 +136,19 @@ fn wait_for_record(cluster: &Cluster, now: Timestamp, order: &Order) -> Option<R
     match &order.change {
         ListChange::Add { node, .. } => {
             let others: Vec<&str> = names.into_iter().filter(|name| *name != node.as_str()).collect();
-            let text = format!("{node} is now in ha.cf of {}.", others.join(", "));
+            let text = format!("{node} has been added to ha.cf on {}.", others.join(", "));
             let files = "copy ha.cf, haresources and authkeys of this node";
             let mut notes = vec![format!("{files} to {node} and start hearthd there; it joins by itself")];
             if others.len() == 2 {
                 let both = others.join(" nor ");
-                notes.push(format!("until {node} has joined, neither {both} takes over if the other one is lost"));
+                notes.push(format!("until {node} has joined, neither {both} takes over if the other one fails"));
             }
             Some(Reply::Done { text, took_ms, notes })
         }
         ListChange::Remove { node, .. } => {
             let record = cluster.ledger().record()?;
             if !record.node_order.contains(node) {
-                let text = format!("{node} is removed; the nodes are {}.", names.join(", "));
+                let text = format!("{node} has been removed; the remaining nodes are {}.", names.join(", "));
                 return Some(Reply::Done { text, took_ms, notes: Vec::new() });
             }
             let reason = format!("{node} is removed from ha.cf everywhere, but is still a member");
@@ -171,7 +171,7 @@ fn wait_for_leave(agreement: &mut Agreement, cluster: &Cluster, now: Timestamp, 
     }
     if now.since(order.since) >= LEAVES_WITHIN {
         let reason = format!("{node} has not stopped within {} s", LEAVES_WITHIN.as_secs());
-        let help = Some(format!("see `hearth status` there; then `hearth node remove {node}` again"));
+        let help = Some(format!("see `hearth status` there, then run `hearth node remove {node}` again"));
         return Some(Reply::Failed { reason, help });
     }
     let known = cluster.ledger().record().and_then(|record| record.nodes.get(&node));
@@ -217,8 +217,8 @@ impl NodeChanges {
     /// An order of somebody here begins.
     pub(crate) fn begin(&mut self, fx: &mut Effects, now: Timestamp, token: u64, change: ListChange, by: &str) {
         let text = match &change {
-            ListChange::Add { node, .. } => format!("Ordered: node add {node} by {by}."),
-            ListChange::Remove { node, .. } => format!("Ordered: node remove {node} by {by}."),
+            ListChange::Add { node, .. } => format!("Command accepted: node add {node} by {by}."),
+            ListChange::Remove { node, .. } => format!("Command accepted: node remove {node} by {by}."),
         };
         fx.events.record_cause(now, Severity::Info, "ordered", change.node().clone(), text);
         self.number += 1;
@@ -244,9 +244,9 @@ impl NodeChanges {
     ) -> Result<ListChange, Reply> {
         let record = changeable?;
         if self.order.is_some() {
-            let help = "wait for its end; `hearth timeline --follow` shows it";
+            let help = "wait until it has finished; `hearth timeline --follow` shows its progress";
             return Err(refused(
-                "another change of the node list is under way on this node".to_owned(),
+                "another change of the node list is in progress on this node".to_owned(),
                 Some(help),
                 false,
             ));
@@ -255,11 +255,15 @@ impl NodeChanges {
         let new = change.applied_to(old);
         if let ListChange::Remove { node, .. } = &change {
             if *node == *cluster.local() {
-                return Err(refused(format!("{node} is this node itself"), Some("run it on another node"), false));
+                return Err(refused(format!("{node} is the local node"), Some("run it on another node"), false));
             }
             if !old.contains(node) && !record.node_order.contains(node) {
                 let known: Vec<&str> = old.iter().map(NodeName::as_str).collect();
-                return Err(refused(format!("there is no node {node}; there are: {}", known.join(", ")), None, false));
+                return Err(refused(
+                    format!("there is no node {node}; the nodes are: {}", known.join(", ")),
+                    None,
+                    false,
+                ));
             }
         }
         if let Some(why) = hearth_config::list_refusal(old, &new) {
@@ -267,8 +271,8 @@ impl NodeChanges {
         }
         let without = |name: &&NodeName| new.contains(name) && **name != *cluster.local();
         if let Some(name) = record.node_order.iter().filter(without).find(|name| !cluster.is_with_us(record, name)) {
-            let reason = format!("{name} is offline, and its ha.cf would stay as it is");
-            let help = format!("start hearthd on {name}, or `hearth node remove {name}` first");
+            let reason = format!("{name} is offline, so its ha.cf cannot be updated");
+            let help = format!("start hearthd on {name}, or run `hearth node remove {name}` first");
             return Err(refused(reason, Some(&help), false));
         }
         let asked = |name: &&NodeName| without(name) || (*name == change.node() && cluster.members().is_alive(name));

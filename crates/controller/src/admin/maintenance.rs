@@ -89,21 +89,21 @@ pub(crate) fn refused_by_maintenance(cluster: &Cluster, groups: &[GroupId]) -> O
     }
     let (group, subject) = groups.iter().find_map(|group| Some((group, order_over(record, group)?.0)))?;
     let reason = format!("{group} is in maintenance");
-    Some(refused(reason, Some(&format!("first {}", way_out(&subject))), false))
+    Some(refused(reason, Some(&format!("first run {}", way_out(&subject))), false))
 }
 
 /// What to do where a group would not move to any of `others`: to end the maintenance of one that is there, if it has one.
 pub(crate) fn way_to_move(cluster: &Cluster, others: &BTreeSet<NodeName>) -> String {
     let mut standby = cluster.ledger().record().into_iter().flat_map(|record| record.overrides.standby.keys());
     if let Some(node) = standby.find(|node| others.contains(*node)) {
-        return format!("first `hearth node online {node}`");
+        return format!("first run `hearth node online {node}`");
     }
     let mut resting = cluster.ledger().record().into_iter().flat_map(|record| record.maintenance.nodes.keys());
     match resting
         .find(|node| others.contains(*node) && (**node == *cluster.local() || cluster.members().is_alive(node)))
     {
-        Some(node) => format!("first {}", way_out(&MaintenanceSubject::Node(node.clone()))),
-        None => "see `hearth why GROUP`; after a failure, fix the cause, then `hearth clear`".to_owned(),
+        Some(node) => format!("first run {}", way_out(&MaintenanceSubject::Node(node.clone()))),
+        None => "see `hearth why GROUP`; after a failure, fix the cause, then run `hearth clear`".to_owned(),
     }
 }
 
@@ -180,7 +180,7 @@ fn maintenance_asked(
             return Err(refused(reason, cluster.wire_version_note().as_deref(), false));
         }
         if let Some(known) = known {
-            return nothing(format!("Nothing to do: {subject} is in maintenance since {}.", known.since));
+            return nothing(format!("Nothing to do: {subject} has been in maintenance since {}.", known.since));
         }
         let text = format!(
             "Maintenance of {subject} has begun: nothing is monitored, recovered or moved. {} ends it.",
@@ -207,7 +207,7 @@ fn maintenance_asked(
         MaintenanceSubject::Group(id) => group.id == *id,
     };
     if let Some(it) = record.model.groups.iter().filter(is_meant).find_map(|group| cluster.unmanaged(record, group)) {
-        return Err(refused(format!("{}, but not by this command", it.cause), Some(&it.remedy), false));
+        return Err(refused(format!("{}; this command cannot end that", it.cause), Some(&it.remedy), false));
     }
     nothing(match subject {
         MaintenanceSubject::All => "Nothing to do: nothing is in maintenance.".to_owned(),

@@ -60,8 +60,11 @@ pub(crate) fn chosen(cluster: &Cluster, record: &Record, which: &Which, here: bo
             Which::Foreign => !local,
         };
         if wanted && group.is_copy() {
-            let text = format!("{} is the copy of {}: no other node has it", group.id, group.preferred[0]);
-            let help = "`hearth maintenance on` keeps Hearth off it; `hearth configure role` stops all copies";
+            let text = format!(
+                "{} is the clone instance of {}, so it cannot run on another node",
+                group.id, group.preferred[0]
+            );
+            let help = "`hearth maintenance on` suspends its management; `hearth configure role` stops all instances";
             return Err(refused(text, Some(help), false));
         }
         if wanted && (giver == Some(cluster.local())) == here {
@@ -77,7 +80,7 @@ pub(crate) fn refused_as_witness(cluster: &Cluster) -> Option<Reply> {
     let able = cluster.config().cluster.nodes.iter().filter(|node| !model.is_witness(node));
     let able = able.map(NodeName::as_str).collect::<Vec<_>>().join(", ");
     let help = format!("run `hearth takeover` on one of: {able}");
-    Some(refused(format!("{} is a witness and runs nothing", *cluster.local()), Some(&help), false))
+    Some(refused(format!("{} is a witness and cannot run resources", *cluster.local()), Some(&help), false))
 }
 
 /// What events call that which a person names by a part of its name.
@@ -99,7 +102,7 @@ fn known_node(record: &Record, name: &str) -> Result<NodeName, Reply> {
         return Ok(node);
     }
     let nodes: Vec<&str> = record.node_order.iter().map(NodeName::as_str).collect();
-    Err(refused(format!("there is no node {node}; there are: {}", nodes.join(", ")), None, false))
+    Err(refused(format!("there is no node {node}; the nodes are: {}", nodes.join(", ")), None, false))
 }
 
 /// The record, if it can be changed now; else why not and the way out.
@@ -116,14 +119,15 @@ pub(crate) fn changeable<'a>(cluster: &'a Cluster, lease: &Lease, epoch: &EpochS
         return Err(refused("this node is shutting down".to_owned(), None, false));
     }
     if let Some(mute) = lease.is_held_up_by(cluster) {
-        let help =
-            format!("free or repair the disk of {mute}; hearthd there then restarts itself; what runs keeps running");
+        let help = format!(
+            "free or repair the disk of {mute}; hearthd there then restarts itself; running services are not affected"
+        );
         let reason = format!("nothing can be changed now: {mute} cannot write its state");
         return Err(refused(reason, Some(&help), true));
     }
     if !cluster.has_quorum() || !lease.confirmed() {
         let why = epoch.waits_for().unwrap_or("the nodes are electing a coordinator (DC)");
-        let help = "what runs keeps running; try again, or see `hearth status`";
+        let help = "running services are not affected; try again, or see `hearth status`";
         return Err(refused(format!("nothing can be changed now: {why}"), Some(help), true));
     }
     Ok(record)
@@ -166,7 +170,7 @@ fn would_stay(
 ) -> Result<BTreeSet<GroupId>, Stays> {
     let Some(mut next) = cluster.ledger().record().cloned() else { return Ok(BTreeSet::new()) };
     if let Err(rejection) = next.apply(next.applied.next(), entry) {
-        return Err(Stays { reason: rejection.to_string(), help: Help::Unable(BTreeSet::new()) });
+        return Err(Stays { reason: rejection.plain(), help: Help::Unable(BTreeSet::new()) });
     }
     let mut alive = dc.alive(cluster);
     if let Goal::To(node) = goal {
@@ -249,8 +253,8 @@ pub(crate) fn moving(
     let Moves { mut groups, to, away_from } = moves;
     if groups.is_empty() {
         let text = match to {
-            Some(_) => "Nothing to do: no other node runs that.".to_owned(),
-            None => "Nothing to do: this node does not run that.".to_owned(),
+            Some(_) => "Nothing to do: no other node is running that.".to_owned(),
+            None => "Nothing to do: this node is not running that.".to_owned(),
         };
         return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
     }
@@ -296,7 +300,7 @@ pub(crate) fn failing_back(
         return Ok(Wish::new(request, entry, goal).told("record", &by));
     }
     if groups.is_empty() {
-        let text = "Nothing to do: every group runs on its preferred node.".to_owned();
+        let text = "Nothing to do: every group is running on its preferred node.".to_owned();
         return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
     }
     if let Some(answer) = refused_by_maintenance(cluster, &groups) {
@@ -339,7 +343,7 @@ pub(crate) fn clearing(
     let goal = match moved[..] {
         [] => Goal::Applied,
         _ => Goal::Said(format!(
-            "Failures are cleared. {} is where resources.crm wants it again, whoever moved it.",
+            "Failures are cleared. Manual moves of {} are cancelled, so resources.crm decides the placement again.",
             moved.join(", ")
         )),
     };

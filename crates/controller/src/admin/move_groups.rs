@@ -19,8 +19,8 @@ pub(crate) fn to_move(
     let known = |name: &str| super::known_node(record, name);
     let to = to.as_deref().map(known).transpose()?;
     if let Some(to) = to.as_ref().filter(|to| record.model.is_witness(to) || !record.is_admitted(to)) {
-        let why = if record.model.is_witness(to) { "is a witness and runs nothing" } else { "is offline" };
-        return Err(refused(format!("{to} {why}"), Some("name another node, or none"), false));
+        let why = if record.model.is_witness(to) { "is a witness and cannot run resources" } else { "is offline" };
+        return Err(refused(format!("{to} {why}"), Some("name another node, or omit the node"), false));
     }
     let node_of = |group: &GroupId| record.assignments.get(group).map(|assignment| assignment.node.clone());
     let Some(name) = name else {
@@ -38,11 +38,11 @@ pub(crate) fn to_move(
         None => find(cluster, record, name)?.group().id.clone(),
     };
     let Some(current) = node_of(&group) else {
-        let help = format!("`hearth why {group}` says why");
-        return Err(refused(format!("{group} runs nowhere"), Some(&help), false));
+        let help = format!("`hearth why {group}` shows the reason");
+        return Err(refused(format!("{group} is not running on any node"), Some(&help), false));
     };
     if to.as_ref() == Some(&current) {
-        let text = format!("Nothing to do: {group} runs on {current}.");
+        let text = format!("Nothing to do: {group} is already running on {current}.");
         return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
     }
     let away_from = to.is_none().then_some(current);

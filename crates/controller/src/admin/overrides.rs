@@ -96,7 +96,7 @@ pub(crate) fn resource_command(
             if ids.is_empty() {
                 return Err(refused(
                     format!("{name} is not running"),
-                    Some(&format!("`hearth why {name}` says why")),
+                    Some(&format!("`hearth why {name}` shows the reason")),
                     false,
                 ));
             }
@@ -118,7 +118,7 @@ fn check_startable(cluster: &Cluster, record: &Record, members: &Members<'_>, na
     match earlier.find(|member| record.overrides.disabled_by(member).is_some()).map(ResourceSpec::primitive) {
         Some(other) => {
             let reason = format!("{name} needs {other}, which is disabled");
-            Err(refused(reason, Some(&format!("first `hearth resource start {other}`")), false))
+            Err(refused(reason, Some(&format!("first run `hearth resource start {other}`")), false))
         }
         None => Ok(()),
     }

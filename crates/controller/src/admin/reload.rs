@@ -29,10 +29,10 @@ fn would_lose(
         heard.retain(is_fresh);
     }
     let (stay, go): (Vec<LinkId>, Vec<LinkId>) = heard.into_iter().partition(|link| kept.contains(link));
-    let way = "add the new media beside the old ones on every node, reload them all, and remove the old ones when `hearth \
-               status` shows the new ones up";
+    let way = "add the new heartbeat paths beside the old ones and reload every node; remove the old paths when \
+        `hearth status` shows that the new ones are up";
     if stay.is_empty() {
-        return Some(format!("no medium stays over which {name} is heard: the two nodes would lose each other; {way}"));
+        return Some(format!("this reload would remove the last working heartbeat path to {name}; {way}"));
     }
     // Of a peer with the same files as ours until now the number of links says something: one that it does not hear
     // us on must not be the one that is left.
@@ -41,8 +41,9 @@ fn would_lose(
     let hears = report.links.count_ones() as usize;
     (!go.is_empty() && hears <= go.len()).then(|| {
         format!(
-            "{name} hears this node over only {hears} of its media, and {} over which {name} is heard would go: the two \
-             nodes could lose each other; reload {name} with the same files first, or repair the links that are down",
+            "{name} receives this node's heartbeats on only {hears} of its paths, and this reload would remove {} of \
+             the working paths, so the nodes could lose contact; reload {name} with the same files first, or repair \
+             the links that are down",
             go.len()
         )
     })
@@ -60,13 +61,18 @@ fn objection_to_times(cluster: &Cluster, config: &Config) -> Option<String> {
         let interval = if deadtime == old.deadtime { old.keepalive } else { deadtime / 8 };
         let (least, most) = (interval * 5 / 2, deadtime * 2 / 5);
         let (what, first) = if new.deadtime < least {
-            (format!("deadtime is too short while {name} sends every {interval:?}"), format!("deadtime {least:?}"))
+            (
+                format!("deadtime is too short while {name} sends a heartbeat every {interval:?}"),
+                format!("deadtime {least:?}"),
+            )
         } else if new.keepalive > most {
             (format!("keepalive is too long while {name} has deadtime {deadtime:?}"), format!("keepalive {most:?}"))
         } else {
             return None;
         };
-        Some(format!("{what}: a healthy node would count as dead; first `{first}` and `hearth reload` on every node"))
+        Some(format!(
+            "{what}: a healthy node would be declared dead; first set `{first}` and run `hearth reload` on every node"
+        ))
     })
 }
 
@@ -84,8 +90,8 @@ pub(crate) fn objections(lease: &Lease, cluster: &Cluster, now: Timestamp, confi
         kept_paths(old, new, &gone).into_keys().map(|position| LinkId(position as u8)).collect();
     if cluster.connectivity().links_have_carrier() && !cluster.connectivity().would_have_carrier(&config.cluster) {
         objections.push(
-            "no interface of the new media has a carrier: this node would be cut off and stop its groups; plug them in \
-             first"
+            "none of the new heartbeat interfaces has a link, so this node would be cut off and stop its groups; plug \
+             them in first"
                 .to_owned(),
         );
     }

@@ -96,8 +96,8 @@ fn is_same(one: Option<&&GroupSpec>, other: Option<&&GroupSpec>) -> bool {
 fn describe(id: &GroupId, before: Option<&&GroupSpec>, after: Option<&&GroupSpec>) -> String {
     match (before, after) {
         (None, _) => format!("group {id} is new"),
-        (_, None) => format!("group {id} is gone"),
-        _ => format!("group {id} differs"),
+        (_, None) => format!("group {id} is removed"),
+        _ => format!("group {id} is changed"),
     }
 }
 

@@ -91,22 +91,22 @@ impl Rewriting {
         let record = changeable?;
         if record.wire_version < REWRITES_FROM {
             let wire = record.wire_version;
-            let reason = format!("protocol version {wire} is in use, and this needs {REWRITES_FROM}");
+            let reason = format!("protocol version {wire} is in use, and this command needs {REWRITES_FROM}");
             return Err(refused(reason, cluster.wire_version_note().as_deref(), false));
         }
         if self.order.is_some() {
             return Err(Reply::Overtaken);
         }
         if text.len() > REWRITE_BYTES {
-            let reason = format!("resources.crm may have {} KiB for this", REWRITE_BYTES >> 10);
+            let reason = format!("this command supports a resources.crm of at most {} KiB", REWRITE_BYTES >> 10);
             return Err(refused(reason, Some("copy it to every node, and run `hearth reload` on each"), false));
         }
         if record.written.as_ref().is_some_and(|written| written.digest != before) {
             return Err(Reply::Overtaken);
         }
         if cluster.config().rules.digest() != before {
-            let reason = "resources.crm on this node is not what runs".to_owned();
-            return Err(refused(reason, Some("`hearth reload` first, or put the file back"), false));
+            let reason = "resources.crm on this node differs from the running configuration".to_owned();
+            return Err(refused(reason, Some("run `hearth reload` first, or restore the file"), false));
         }
         Ok(())
     }
@@ -155,7 +155,7 @@ impl Rewriting {
         let Err(why) = result else { return };
         let Some((_, _, failed)) = self.tried.as_mut().filter(|(_, task, _)| *task == id) else { return };
         *failed = Some(why.clone());
-        let text = format!("resources.crm was changed for all nodes, and this one keeps its own: {why}");
+        let text = format!("resources.crm was changed for all nodes, but this node could not install it: {why}");
         fx.events.record_cause(now, Severity::Error, "file-kept", cluster.local().clone(), text);
     }
 
@@ -163,7 +163,10 @@ impl Rewriting {
         let waited = now.since(order.since);
         let failed = |reason: String, help: &str| Some(Reply::Failed { reason, help: Some(help.to_owned()) });
         let Some(record) = cluster.ledger().record() else {
-            return failed("this node was cut off before it was done".to_owned(), "see `hearth timeline`");
+            return failed(
+                "this node lost contact with the cluster before the change was complete".to_owned(),
+                "see `hearth timeline`",
+            );
         };
         let written = record.written.as_ref();
         let is_ours = |written: &Written| written.digest == order.digest || written.replaced.contains(&order.digest);
@@ -172,11 +175,18 @@ impl Rewriting {
             if written.is_some_and(|written| written.digest != order.before) {
                 return Some(Reply::Overtaken);
             }
-            let help = "the order may still be carried out: see `hearth status`";
-            return if waited >= PATIENCE { failed("the cluster has not agreed on it".to_owned(), help) } else { None };
+            let help = "the command may still take effect: see `hearth status`";
+            return if waited >= PATIENCE {
+                failed("the cluster has not committed the change".to_owned(), help)
+            } else {
+                None
+            };
         }
         if let Some((_, _, Some(why))) = self.tried.as_ref().filter(|(digest, ..)| *digest == order.digest) {
-            return failed(format!("this node keeps its file: {why}"), "mend that, then `hearth reload`");
+            return failed(
+                format!("this node could not install the new file: {why}"),
+                "fix that, then run `hearth reload`",
+            );
         }
         let runs = cluster.config().rules.digest() == order.digest && record.digest == cluster.digest().1;
         if !runs && written.is_some_and(is_ours) {
@@ -201,13 +211,13 @@ impl Rewriting {
         }
         let mut notes = Vec::new();
         if !late.is_empty() {
-            notes.push(format!("{} has other files still: see `hearth status` there", late.join(", ")));
+            notes.push(format!("{} still has different files: see `hearth status` there", late.join(", ")));
         }
         if !away.is_empty() {
             let names: Vec<&str> = away.iter().map(|name| name.as_str()).collect();
-            notes.push(format!("offline, and changed when back: {}", names.join(", ")));
+            notes.push(format!("offline, and will be updated on return: {}", names.join(", ")));
         }
-        let text = "resources.crm is changed on all nodes.".to_owned();
+        let text = "resources.crm has been changed on all nodes.".to_owned();
         Some(Reply::Done { text, took_ms: waited.as_millis() as u64, notes })
     }
 

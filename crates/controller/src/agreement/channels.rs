@@ -68,8 +68,8 @@ impl Agreement {
             Change::Appeared { node, silent } => {
                 fx.beat_now = true;
                 let text = match silent {
-                    None => format!("{node} is heard."),
-                    Some(span) => format!("{node} is heard again after {} ms.", ms(span)),
+                    None => format!("Receiving heartbeats from {node}."),
+                    Some(span) => format!("Receiving heartbeats from {node} again after {} ms.", ms(span)),
                 };
                 fx.events.record_cause(now, Severity::Info, "node-appeared", &node, text);
                 cluster.heard_other();
@@ -86,7 +86,7 @@ impl Agreement {
                 }
             }
             Change::Returned { node, .. } => {
-                let text = format!("The second node named {node} is gone: the first one counts again.");
+                let text = format!("The second node named {node} is gone, so the original is accepted again.");
                 fx.events.record_cause(now, Severity::Warning, "node-returned", &node, text);
                 // What was said to the other one is lost.
                 self.close_channel(&node);
@@ -97,7 +97,7 @@ impl Agreement {
             }
             Change::Died { node, silent } => {
                 if cluster.has_said_goodbye(&node) {
-                    let text = format!("{node} is silent: hearthd there has stopped.");
+                    let text = format!("{node} no longer sends heartbeats because hearthd was stopped there.");
                     fx.events.record_cause(now, Severity::Info, "node-stopped", &node, text);
                 } else {
                     let text = format!("{node} is dead: no heartbeat on any link for {} ms.", ms(silent));
@@ -110,11 +110,12 @@ impl Agreement {
                 fx.beat_now |= cluster.is_many();
             }
             Change::OneWay { node } => {
-                let text = format!("{node} is heard but does not hear this node.");
+                let text =
+                    format!("This node receives heartbeats from {node}, but {node} does not receive this node's.");
                 fx.events.record_cause(now, Severity::Warning, "node-one-way", &node, text);
             }
             Change::TwoWay { node } => {
-                let text = format!("{node} hears this node again.");
+                let text = format!("{node} is receiving this node's heartbeats again.");
                 fx.events.record_cause(now, Severity::Info, "node-two-way", &node, text);
                 cluster.heard_other();
             }
@@ -125,7 +126,7 @@ impl Agreement {
                 fx.events.record_cause(now, Severity::Warning, "node-late", &node, text);
             }
             Change::LateEnded { node, silent, cause } => {
-                let text = format!("{node} is heard again after {} ms: {cause}.", ms(silent));
+                let text = format!("Receiving heartbeats from {node} again after {} ms: {cause}.", ms(silent));
                 fx.events.record_cause(now, Severity::Warning, "node-late-ended", &node, text);
             }
             Change::LinkUp { node, link } => {
@@ -134,7 +135,7 @@ impl Agreement {
                 fx.announce_burst = true;
             }
             Change::LinkDied { node, link } => {
-                let text = format!("Link {} to {node} is dead.", cluster.link_name(link));
+                let text = format!("Link {} to {node} is down.", cluster.link_name(link));
                 fx.events.note(now, Severity::Warning, "link-died", &node, text);
             }
             Change::Cloned { node } => {
@@ -241,7 +242,8 @@ fn speaks_as_another(cluster: &Cluster, peer: &NodeName, message: &LedgerMessage
 impl Agreement {
     pub(crate) fn take_disk_failure(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp, error: String) {
         let text = format!(
-            "hearthd cannot write its state: {error}. This node decides nothing until it can. Free or repair the disk; hearthd then restarts itself."
+            "hearthd cannot write its state: {error}. Until it can, this node takes nothing over and refuses commands. \
+             Free or repair the disk; hearthd then restarts itself."
         );
         let is_new = cluster.fail_storage(error);
         // What waited for the write was never said, and must not be: a channel would say it again by itself.

@@ -8,9 +8,9 @@ use hearth_wire::Message;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-const LOST: &str = "the state of this node cannot be written to its disk, so nothing was decided";
-const TOO_LATE: &str = "the disk has held the order back until it was not right any more";
-const UNKNOWN: &str = "the state of this node cannot be written to its disk, so it does not know whether that was done";
+const LOST: &str = "this node cannot write its state to disk, so the command was not carried out";
+const TOO_LATE: &str = "the state disk was so slow that the command was no longer valid";
+const UNKNOWN: &str = "this node cannot write its state to disk, so it does not know whether the command took effect";
 
 /// Once so many outputs wait for one write, an earlier copy of a segment is looked for among the last so many.
 const LOOKED_BACK: usize = 64;

@@ -34,7 +34,7 @@ pub(crate) fn alert_applied(alerts: &mut Alerts, cluster: &Cluster, now: Timesta
                 cluster,
                 now,
                 node,
-                format!("{node} is lost; {} continues without it ({permit}).", *cluster.local()),
+                format!("{node} is down; {} is continuing without it (permit: {permit}).", *cluster.local()),
             );
         }
         Entry::Lost { node, .. } => alert_lost(
@@ -42,12 +42,12 @@ pub(crate) fn alert_applied(alerts: &mut Alerts, cluster: &Cluster, now: Timesta
             cluster,
             now,
             node,
-            format!("{node} is lost: a majority of the nodes hears no heartbeat from it."),
+            format!("{node} is down: a majority of the nodes is receiving no heartbeats from it."),
         ),
         // It is heard, and to be turned off.
         Entry::Batch(entries) => {
             if let [Entry::Lost { node, .. }, Entry::Unclean { reason, .. }] = &entries[..] {
-                alert_lost(alerts, cluster, now, node, format!("{node} is lost: {reason}."));
+                alert_lost(alerts, cluster, now, node, format!("{node} is down: {reason}."));
             }
         }
         Entry::Admit { node, .. } => {
@@ -176,7 +176,7 @@ fn alert_taken(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, resource:
     if is_failover {
         alerts.totals.count_failover(&group);
     }
-    let text = format!("{group} runs on {to}, taken over from {from}: {reason}.");
+    let text = format!("{group} is running on {to}, taken over from {from}: {reason}.");
     alert_decided(alerts, cluster, now, AlertKind::Takeover { group }, &to, text);
 }
 
@@ -233,7 +233,7 @@ pub(crate) fn judge_deaths(fx: &mut Effects, cluster: &Cluster, now: Timestamp, 
                 now,
                 AlertKind::NodeBack,
                 &node,
-                format!("{node} is heard again by {}.", *cluster.local()),
+                format!("Heartbeats from {node} are reaching {} again.", *cluster.local()),
             );
         }
     }
@@ -248,8 +248,9 @@ fn alert_silent(fx: &mut Effects, cluster: &Cluster, now: Timestamp, node: &Node
     fx.alerts.facts.alone.insert(node.clone());
     let why = match waits_for {
         Some(why) => why.to_owned(),
-        None => "fewer than a majority of the nodes hear each other, so the rest stop their groups".to_owned(),
+        None => "no majority of the nodes is in contact, so the remaining nodes are stopping their groups".to_owned(),
     };
-    let text = format!("{} hears no heartbeat from {node}, and nothing fails over: {why}.", *cluster.local());
+    let text =
+        format!("{} is receiving no heartbeats from {node}, and nothing can fail over: {why}.", *cluster.local());
     alert_alone(&mut fx.alerts, cluster, now, AlertKind::NodeLost, node, text);
 }

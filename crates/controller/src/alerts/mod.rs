@@ -154,8 +154,8 @@ pub(crate) fn take_alert(
     for trial in fx.alerts.trials.iter_mut().filter(|trial| trial.waits.contains(&id)) {
         trial.waits.remove(&id);
         match &result {
-            Ok(said) if said.is_empty() => trial.good.push(format!("{receiver}: ended with 0 in {took:.0?}")),
-            Ok(said) => trial.good.push(format!("{receiver}: ended with 0 in {took:.0?}; it said: {said}")),
+            Ok(said) if said.is_empty() => trial.good.push(format!("{receiver}: exited with status 0 in {took:.0?}")),
+            Ok(said) => trial.good.push(format!("{receiver}: exited with status 0 in {took:.0?}; output: {said}")),
             Err(why) => trial.bad.push(format!("{receiver}: {why}")),
         }
     }
@@ -164,7 +164,8 @@ pub(crate) fn take_alert(
 /// `hearth alert test`.
 pub(crate) fn order_trial(fx: &mut Effects, cluster: &Cluster, now: Timestamp, token: u64, by: &str) {
     if !has_alerts(cluster) {
-        let help = "write: alert /PATH/OF/A/SCRIPT [RECIPIENT...], or: alert MailTo ADDRESS; then `hearth reload`";
+        let help =
+            "add `alert /PATH/OF/A/SCRIPT [RECIPIENT...]` or `alert MailTo ADDRESS` to ha.cf, then run `hearth reload`";
         let reason = "ha.cf of this node has no `alert` line: nobody is notified".to_owned();
         return fx.reply(token, refused(reason, Some(help), false), false);
     }
@@ -206,8 +207,10 @@ fn tried(now: Timestamp, trial: &Trial) -> Reply {
         let text = format!("a test alert was sent to {}\n  {}", count(trial.good.len()), trial.good.join("\n  "));
         return Reply::Done { text, took_ms, notes: Vec::new() };
     }
-    let arrived = if trial.good.is_empty() { "nobody was notified" } else { "not everybody was notified" };
+    let arrived = if trial.good.is_empty() { "nobody was notified" } else { "some recipients were not notified" };
     let reason = format!("{arrived}: {}", [&trial.bad[..], &trial.good[..]].concat().join("; "));
-    let help = "run the script by hand as root, with CRM_alert_kind=node and the like in its environment".to_owned();
+    let help =
+        "run the script by hand as root, with CRM_alert_kind=node and the other alert variables in its environment"
+            .to_owned();
     Reply::Failed { reason, help: Some(help) }
 }

@@ -142,8 +142,9 @@ impl Cluster {
         let mut notes = Vec::new();
         if self.adoptions.is_under_way() {
             let awaited = self.record().and_then(|record| self.adoption_waits_for(record));
-            let until = awaited.map_or("the cluster has assigned it".into(), |node| format!("{node} has probed"));
-            notes.push(format!("This node is adopting: what it found keeps running untouched until {until}."));
+            let until =
+                awaited.map_or("the cluster has assigned it".into(), |node| format!("{node} has probed its resources"));
+            notes.push(format!("This node is adopting running resources: they are left untouched until {until}."));
         }
         let Some(record) = self.record() else { return notes };
         let pinned: Vec<&GroupId> = record.placements.keys().filter(|group| is_pinned(record, group)).collect();

@@ -60,7 +60,9 @@ impl Cluster {
     pub(crate) fn foreign_address_notes(&self) -> Vec<String> {
         let holders = self.foreign_addresses().into_values().flatten();
         holders
-            .map(|(node, it)| format!("{node} {}. Until then Hearth adds it on no node.", it.describe(&node)))
+            .map(|(node, it)| {
+                format!("{node} {}. Until then, Hearth will not add the address on any node.", it.describe(&node))
+            })
             .collect()
     }
 }

@@ -58,7 +58,7 @@ impl Cluster {
         *total += count;
         let path = self.link_name(link);
         if let Some(count) = self.wire_versions.refusals_to_tell(now, &format!("{path} {reason}"), count) {
-            let text = format!("{count} packets from {source} refused on {path}: {reason}.");
+            let text = format!("Refused {count} packets from {source} on {path}: {reason}.");
             fx.events.note(now, Severity::Warning, "packets-refused", path, text);
         }
         self.wire_versions.refused_last = Some(RefusedPackets { at: now, source, reason });
@@ -74,7 +74,7 @@ impl Cluster {
                 }
             }
             Some(trouble) => {
-                let text = format!("{name} cannot be used: {trouble}. It is tried again.");
+                let text = format!("{name} cannot be used: {trouble}. Hearth will retry.");
                 if self.media_trouble.insert(link.0, trouble.clone()).as_ref() != Some(&trouble) {
                     fx.events.note(now, Severity::Warning, "medium-failed", &name, text);
                 }

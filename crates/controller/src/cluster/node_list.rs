@@ -160,14 +160,15 @@ impl Cluster {
         let liveness = self.members.peer(name).map(|peer| peer.liveness);
         if matches!(liveness, Some(Liveness::Alive | Liveness::OneWay)) {
             return Some(format!(
-                "{name} is removed from ha.cf but still runs: first run `hearth stop` there, which moves its groups away"
+                "{name} is removed from ha.cf but is still running: first run `hearth stop` there, which moves its \
+                 groups away"
             ));
         }
         let known = record.nodes.get(name)?;
         if known.member == MemberState::Admitted {
             return Some(format!(
-                "{name} is taken out, and by what is agreed it takes part still: `hearth stop` there first; if it is dead, wait \
-                 until it counts as lost"
+                "{name} is removed from ha.cf but is still a member: first run `hearth stop` there; if it is dead, \
+                 wait until it is declared lost"
             ));
         }
         if known.unclean.is_some() {
@@ -178,21 +179,22 @@ impl Cluster {
         let held: Vec<&str> = record.active_on(name).map(ResourceId::as_str).collect();
         (!held.is_empty()).then(|| {
             format!(
-                "{name} is taken out, and {} may still run there: start it, `hearth fence {name}`, or turn it off and \
-                 `hearth node confirm-off {name}`",
+                "{name} is removed from ha.cf, but {} may still be running there: start the node, run `hearth fence \
+                 {name}`, or switch it off and run `hearth node confirm-off {name}`",
                 held.join(", ")
             )
         })
     }
 
     fn stranger_way(&self, name: &NodeName) -> String {
-        format!("ha.cf here does not name it; stop hearthd there, or `hearth node add {name}` here")
+        format!("ha.cf on this node does not list it; stop hearthd there, or run `hearth node add {name}` here")
     }
 
     fn outcast_way(&self, by: &NodeName) -> String {
         let local = &self.local;
         format!(
-            "ha.cf of {by} does not name {local}, which was removed; stop hearthd here, or `hearth node add {local}` there"
+            "ha.cf on {by} does not list {local}, which was removed; stop hearthd here, or run `hearth node add \
+             {local}` there"
         )
     }
 
@@ -236,7 +238,7 @@ impl Cluster {
         let (new, gone) = self.list_differs(self.ledger.record())?;
         if gone.is_empty() {
             let is_pair = self.other_of_two().is_some();
-            let risk = if is_pair { " Until it is, this node does not take over." } else { "" };
+            let risk = if is_pair { " Until it joins, this node will not take over." } else { "" };
             return Some(format!(
                 "{} is in ha.cf here, but not a member yet.{risk} Make ha.cf the same on every node, run `hearth reload` on \
                  each, and start hearthd on all of them. If the name is a mistake, remove it and run `hearth reload`.",
@@ -244,8 +246,8 @@ impl Cluster {
             ));
         }
         Some(format!(
-            "{0} is missing in ha.cf here, but is still a member with a vote: without it a failover may fail. Write it back, \
-             or take it out with `hearth node remove`.",
+            "{0} is missing from ha.cf on this node, but is still a voting member, so a failover may fail without it. \
+             Add it to ha.cf again, or remove it with `hearth node remove`.",
             gone.join(", ")
         ))
     }

@@ -121,11 +121,11 @@ impl Cluster {
             let trouble = known.and_then(|known| troubles.get(&(known as u8)));
             self.media_trouble.extend(trouble.map(|trouble| (position as u8, trouble.clone())));
         }
-        let new = after.iter().filter(|medium| !before.contains(medium)).map(|medium| format!("{medium} is new"));
-        let left = before.iter().filter(|medium| !after.contains(medium)).map(|medium| format!("{medium} is gone"));
+        let new = after.iter().filter(|medium| !before.contains(medium)).map(|medium| format!("{medium} was added"));
+        let left = before.iter().filter(|medium| !after.contains(medium)).map(|medium| format!("{medium} was removed"));
         let changed: Vec<String> = new.chain(left).collect();
         if !changed.is_empty() {
-            let text = format!("Heartbeat media changed: {}.", changed.join(", "));
+            let text = format!("Heartbeat paths changed: {}.", changed.join(", "));
             fx.events.note(now, Severity::Info, "media-changed", self.local.clone(), text);
         }
     }

@@ -122,10 +122,9 @@ impl Cluster {
 
     /// One sentence on a peer whose state is older than its word, for status.
     pub(crate) fn rolled_back_reason(&self, peer: &NodeName) -> Option<String> {
-        self.rollback
-            .told
-            .contains(peer)
-            .then(|| "its saved state is older than what it has sent: it rejoins as a new member".to_owned())
+        self.rollback.told.contains(peer).then(|| {
+            "its saved state is older than the state it reported earlier, so it will rejoin as a new member".to_owned()
+        })
     }
 
     /// What was seen of others is written while the disk has nothing else to do, at the pace of the ledger's clock.
@@ -168,8 +167,8 @@ impl Cluster {
         let older: BTreeSet<NodeName> = older.cloned().collect();
         for name in older.difference(&self.rollback.told) {
             let text = format!(
-                "The state of {name} is older than what it has said before: was a snapshot or a backup put back? Nothing \
-                 is decided with it; it comes back as a new member."
+                "The state of {name} is older than the state it reported earlier. Was a snapshot or a backup restored? \
+                 Its vote is ignored, and it will rejoin as a new member."
             );
             fx.events.record_cause(now, Severity::Error, "node-rolled-back", name, text);
         }
@@ -189,14 +188,17 @@ impl Cluster {
         let began = self.ledger.mark_at_start();
         let told = beyond.filter(|beyond| *beyond > began);
         told.map(|beyond| {
-            format!("older than what it has said before ({began} writes, {} knows of {beyond})", heartbeat.from)
+            format!(
+                "older than the state it reported earlier ({began} writes, but {} has seen {beyond})",
+                heartbeat.from
+            )
         })
     }
 
     /// The note in /run knows of more than this disk does: it was put back within one boot, and nobody need be asked.
     pub(crate) fn heed_own_note(&self, beyond: u64) -> String {
         let began = self.ledger.mark_at_start();
-        format!("older than what this node has said since it booted ({began} writes of {beyond})")
+        format!("older than the state it has reported since it booted ({began} writes instead of {beyond})")
     }
 
     /// An epoch that follows ours, and in which a machine of our name votes that this one is not: it lost its disk and was

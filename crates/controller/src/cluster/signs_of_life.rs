@@ -25,7 +25,9 @@ impl Cluster {
             return None;
         }
         let trouble = self.media_trouble.values().next().map(|why| format!(" ({why})")).unwrap_or_default();
-        Some(format!("no heartbeat medium works{trouble}, so this node hears nobody and takes nothing over"))
+        Some(format!(
+            "no heartbeat path works{trouble}, so this node receives no heartbeats and will not take anything over"
+        ))
     }
 
     /// A peer that is heard and cannot be read, with the way out; none: that one is read, or silent.
@@ -34,13 +36,14 @@ impl Cluster {
         let from = refused.from.first().map(|address| format!(" ({address})")).unwrap_or_default();
         let why = match refused.reason {
             RefusalKind::BadTag | RefusalKind::UnknownKey => {
-                "the keys differ: copy /etc/ha.d/authkeys from one node to the other, then `hearth reload` there"
+                "the keys differ: copy /etc/ha.d/authkeys from one node to the other, then run `hearth reload` there"
             }
             RefusalKind::OtherCluster => {
-                "the keys differ, for ha.cf names another `cluster` there: write the same in both, then restart hearthd"
+                "the keys differ because ha.cf has another `cluster` name there: use the same name on both nodes, then \
+                 restart hearthd"
             }
-            RefusalKind::Version => "the wire versions differ: upgrade the older hearthd",
-            RefusalKind::NotOurs => "an old Heartbeat runs there: stop it before hearthd takes over from it",
+            RefusalKind::Version => "the protocol versions differ: upgrade the older hearthd",
+            RefusalKind::NotOurs => "the old Heartbeat is running there: stop it before hearthd takes over from it",
             RefusalKind::Short | RefusalKind::TooLong | RefusalKind::Malformed => {
                 "its packets cannot be read: compare the versions of hearthd"
             }
@@ -65,7 +68,7 @@ impl Cluster {
 
     /// Why a peer lives though no heartbeat of it counts; none: nothing says so.
     pub(crate) fn sign_of_life(&self, now: Timestamp, peer: &NodeName) -> Option<IndirectSign> {
-        let way = format!("nothing is taken from {peer}; if it is off: `hearth node confirm-off {peer}`");
+        let way = format!("nothing is taken over from {peer}; if it is off, run `hearth node confirm-off {peer}`");
         if let Some(why) = self.refused_words(now, peer) {
             return Some(IndirectSign { text: format!("{why}; {way}"), is_refused: true });
         }
@@ -83,7 +86,7 @@ impl Cluster {
             ),
         };
         Some(IndirectSign {
-            text: format!("{answers} filtered. Let UDP {port} through between the nodes; {way}"),
+            text: format!("{answers} filtered. Allow UDP port {port} between the nodes; {way}"),
             is_refused: false,
         })
     }
@@ -116,7 +119,7 @@ impl Cluster {
                 format!("This node is cut off: {why}."),
             ),
             None => {
-                let text = "A heartbeat medium is open again: this node listens.".to_owned();
+                let text = "A heartbeat path is open again, so this node can receive heartbeats.".to_owned();
                 fx.events.record_cause(now, Severity::Info, "listening", self.local.clone(), text)
             }
         };

@@ -72,7 +72,8 @@ impl Cluster {
     /// what waits for a disk that hangs would be done when nobody expects it any more.
     pub(crate) fn refused_by_disk(&self) -> Option<Reply> {
         let slow = || {
-            let reason = format!("the disk of {} does not answer, so this node cannot decide anything", self.local);
+            let reason =
+                format!("the state disk of {} is not responding, so this node cannot carry out commands", self.local);
             refused(reason, Some("run the command on another node"), false)
         };
         self.refused_by_failed_disk().or_else(|| self.writes.slow.then(slow))
@@ -81,7 +82,7 @@ impl Cluster {
     /// The answer to an order that cannot be written down because the disk has failed, now or later; none: it has not.
     pub(crate) fn refused_by_failed_disk(&self) -> Option<Reply> {
         let error = self.disk_failed.as_ref()?;
-        let reason = format!("{} cannot write its state ({error}), so it decides nothing", self.local);
+        let reason = format!("{} cannot write its state ({error}), so it cannot carry out commands", self.local);
         let help =
             "free or repair its disk, and hearthd there restarts itself; until then run the command on another node";
         Some(refused(reason, Some(help), false))
@@ -133,12 +134,13 @@ impl Cluster {
         fx.beat_now = true;
         let (name, severity, text) = if late {
             let text = format!(
-                "The disk has not written the state for {} ms: until it has, this node starts and decides nothing.",
+                "A write to the state disk has been pending for {} ms. Until it completes, this node cannot start \
+                 resources or make decisions.",
                 patience.as_millis()
             );
             (DISK_SLOW, Severity::Warning, text)
         } else {
-            (DISK_WELL, Severity::Info, "The disk writes again.".to_owned())
+            (DISK_WELL, Severity::Info, "The state disk is completing writes again.".to_owned())
         };
         // It comes from outside, and nothing that this input brings follows from it.
         let before = fx.events.set_cause(None);
@@ -156,7 +158,7 @@ impl Cluster {
         let sign = other.and_then(|other| self.deaf_because().or_else(|| self.refused_words(now, &other)));
         self.writes.contradicted = sign.is_some();
         if let Some(why) = sign {
-            let text = format!("The disk has held up the failover, and nothing is started by it now: {why}.");
+            let text = format!("A slow state disk delayed the failover, which is now cancelled: {why}.");
             let local = self.local.to_string();
             fx.problem(now, Severity::Error, "held-up", &local, text);
         }

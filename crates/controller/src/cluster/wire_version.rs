@@ -150,7 +150,9 @@ impl Cluster {
         let version = self.kept_out_by()?;
         let newest = self.spoken().1;
         let way = if version <= NEWEST_VERSION {
-            format!("ha.cf holds it at {newest}: remove `wire_version {newest}` there, then `hearth reload`")
+            format!(
+                "ha.cf limits this node to {newest}: remove `wire_version {newest}` from it, then run `hearth reload`"
+            )
         } else {
             "upgrade hearthd on this node".to_owned()
         };
@@ -168,7 +170,7 @@ impl Cluster {
             (format!("up to {newest}"), format!("upgrade hearthd on {node}, or remove `wire_version` from its ha.cf"))
         } else {
             (
-                format!("from {oldest} on"),
+                format!("{oldest} and later"),
                 format!("install the previous hearthd on {node} until all others are upgraded"),
             )
         };
@@ -214,7 +216,8 @@ impl Cluster {
         let (in_use, newest) = (self.record()?.wire_version, self.spoken().1);
         if newest < NEWEST_VERSION {
             return Some(format!(
-                "ha.cf holds this node at protocol version {newest} (`wire_version {newest}`); hearthd supports up to {NEWEST_VERSION}."
+                "ha.cf limits this node to protocol version {newest} (`wire_version {newest}`); hearthd supports up to \
+                 {NEWEST_VERSION}."
             ));
         }
         if in_use >= newest {
@@ -226,8 +229,9 @@ impl Cluster {
             // What every release speaks is raised at once.
             let waits = in_use >= RELEASED_WIRE_VERSION && self.ledger.mark_at_start() > 0;
             let wait = TRIED.as_secs();
-            return waits
-                .then(|| format!("All nodes support protocol version {newest} now: wait {wait} s until it is used."));
+            return waits.then(|| {
+                format!("All nodes now support protocol version {newest}; the cluster will switch to it in {wait} s.")
+            });
         };
         let theirs =
             self.members.peer(name).filter(|peer| peer.is_alive()).and_then(|peer| peer.last_heartbeat.as_ref());
@@ -238,7 +242,7 @@ impl Cluster {
             _ => format!("{name} is a member and supports it"),
         };
         Some(format!(
-            "Protocol version {in_use} is in use; this node supports {newest}, which is used as soon as {why}."
+            "Protocol version {in_use} is in use; this node supports {newest}, which will be used as soon as {why}."
         ))
     }
 

@@ -26,7 +26,7 @@ impl Dc {
             if matches!(rejection, ReportOrder { .. } | RequestSpent { .. } | AttributesKnown { .. }) {
                 return;
             }
-            let text = format!("Not accepted into the cluster state: {rejection}.");
+            let text = format!("A change to the cluster state was rejected: {}.", rejection.plain());
             fx.events.note(now, Severity::Debug, "entry-refused", "record", text);
             return;
         }
@@ -42,7 +42,7 @@ fn tell_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry
         Entry::Batch(entries) => match (called_off(entries), &entries[..]) {
             (Some((node, how)), _) => off(node, how),
             (None, [Entry::Lost { node, .. }, Entry::Unclean { reason, .. }]) => {
-                (Severity::Error, "node-lost", node.to_string(), format!("{node} is lost: {reason}."))
+                (Severity::Error, "node-lost", node.to_string(), format!("{node} is down: {reason}."))
             }
             _ => return entries.iter().for_each(|entry| tell_entry(cluster, fx, now, entry)),
         },
@@ -58,24 +58,24 @@ fn tell_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry
             (Severity::Info, "node-admitted", node.to_string(), format!("{node} has joined."))
         }
         Entry::Probed { node, .. } => {
-            let text = format!("{node} has checked what runs on it.");
+            let text = format!("{node} has finished probing its resources.");
             (Severity::Info, "node-probed", node.to_string(), text)
         }
         Entry::Forced { node, permit, .. } => {
             let permit = cluster.permit_meant(*permit);
-            let text = format!("{node} is lost; its groups can fail over (by {permit}).");
+            let text = format!("{node} is down; its groups can fail over (permit: {permit}).");
             (Severity::Warning, "node-lost", node.to_string(), text)
         }
-        Entry::Lost { node, .. } => (Severity::Error, "node-lost", node.to_string(), format!("{node} is lost.")),
+        Entry::Lost { node, .. } => (Severity::Error, "node-lost", node.to_string(), format!("{node} is down.")),
         Entry::Renew { node, .. } => {
-            (Severity::Info, "node-renewed", node.to_string(), format!("{node} stays a member: it was not lost."))
+            (Severity::Info, "node-renewed", node.to_string(), format!("{node} was not down and remains a member."))
         }
         Entry::Watched { node, timeout_ms: Some(timeout), .. } => {
-            let text = format!("The watchdog of {node} resets it within {:?}.", reset_within(*timeout));
+            let text = format!("{node} has armed its watchdog (reset within {:?}).", reset_within(*timeout));
             (Severity::Info, "node-watched", node.to_string(), text)
         }
         Entry::Watched { node, timeout_ms: None, .. } => {
-            (Severity::Warning, "node-unwatched", node.to_string(), format!("No watchdog resets {node} any more."))
+            (Severity::Warning, "node-unwatched", node.to_string(), format!("{node} no longer has an armed watchdog."))
         }
         Entry::Reset { node, .. } => {
             let text = format!("The watchdog of {node} has reset it: its groups can fail over.");
@@ -87,7 +87,7 @@ fn tell_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry
             (Severity::Warning, "lease-proven", node.to_string(), text)
         }
         Entry::Resigned { node, .. } => {
-            let text = format!("{node} started without its saved state and runs nothing.");
+            let text = format!("{node} started without its saved state and is running no resources.");
             (Severity::Warning, "resigned", node.to_string(), text)
         }
         Entry::Fenced { node, how, .. } => off(node, how),
@@ -102,11 +102,11 @@ fn tell_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry
             (Severity::Info, "node-clean", node.to_string(), text)
         }
         Entry::Assign { group, node, reason } => {
-            (Severity::Info, "group-assigned", group.to_string(), format!("{group} is to run on {node}: {reason}."))
+            (Severity::Info, "group-assigned", group.to_string(), format!("{group} will run on {node}: {reason}."))
         }
         Entry::Migrate { group, node, reason } => migrates(group, node, reason),
         Entry::Unassign { group, reason } => {
-            (Severity::Info, "group-unassigned", group.to_string(), format!("{group} is to stop: {reason}."))
+            (Severity::Info, "group-unassigned", group.to_string(), format!("Stopping {group}: {reason}."))
         }
         Entry::Limit { group, from, reason } => limited(group, from.as_ref(), reason),
         Entry::Override { change, by, .. } => overridden(change, by),
@@ -117,8 +117,7 @@ fn tell_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry
         }
         Entry::Failback { by, .. } => (Severity::Info, "failback-requested", "record".to_owned(), format!("{by}.")),
         Entry::Aged { resource, node, action, .. } => {
-            let text =
-                format!("The failed {action} of {resource} on {node} no longer counts: {node} may run it again.");
+            let text = format!("The {action} failure of {resource} on {node} has expired; {node} may run it again.");
             (Severity::Info, "failure-aged", resource.to_string(), text)
         }
         Entry::Maintain { subject, begins, order, .. } => maintenance(subject, *begins, &order.by),
@@ -172,16 +171,16 @@ fn note_report(cluster: &Cluster, fx: &mut Effects, now: Timestamp, report: &hea
         return;
     }
     let (severity, name, text) = match &report.what {
-        ReportKind::Started => (Severity::Info, "resource-started", format!("{resource} runs on {node}.")),
-        ReportKind::Stopped => (Severity::Info, "resource-stopped", format!("{resource} is stopped on {node}.")),
+        ReportKind::Started => (Severity::Info, "resource-started", format!("{resource} has started on {node}.")),
+        ReportKind::Stopped => (Severity::Info, "resource-stopped", format!("{resource} has stopped on {node}.")),
         ReportKind::NotRunning | ReportKind::Unexpected { .. } => return,
         ReportKind::Outlook(_) => return,
         ReportKind::Stale => {
             (Severity::Info, "resource-restarting", format!("{resource} is being restarted on {node}."))
         }
-        ReportKind::Sent => (Severity::Info, "resource-sent", format!("{resource} has left {node}, and runs on.")),
+        ReportKind::Sent => (Severity::Info, "resource-sent", format!("{resource} has left {node} by live migration.")),
         ReportKind::MigrationFailed { message, .. } => {
-            let text = format!("{resource} could not move while it runs ({node}): {message}");
+            let text = format!("The live migration of {resource} failed on {node}: {message}");
             (Severity::Error, "migration-failed", text)
         }
         ReportKind::Running => (Severity::Info, "resource-found", format!("{resource} was found running on {node}.")),
@@ -206,18 +205,18 @@ fn note_report(cluster: &Cluster, fx: &mut Effects, now: Timestamp, report: &hea
 }
 
 fn configured(groups: usize) -> (Severity, &'static str, String, String) {
-    let text = if groups == 1 { "1 group is to run.".to_owned() } else { format!("{groups} groups are to run.") };
+    let text = if groups == 1 { "1 group configured.".to_owned() } else { format!("{groups} groups configured.") };
     (Severity::Info, "configured", "record".to_owned(), text)
 }
 
 fn migrates(group: &GroupId, node: &NodeName, reason: &str) -> (Severity, &'static str, String, String) {
-    let text = format!("{group} is to move to {node} while it runs: {reason}.");
+    let text = format!("{group} will move to {node} by live migration: {reason}.");
     (Severity::Info, "group-assigned", group.to_string(), text)
 }
 
 fn limited(group: &GroupId, from: Option<&ResourceId>, reason: &str) -> (Severity, &'static str, String, String) {
     let text = match from {
-        Some(from) => format!("{group} will not run from {from} on: {reason}."),
+        Some(from) => format!("In {group}, {from} and the resources after it will not run: {reason}."),
         None => format!("All members of {group} can run again."),
     };
     (Severity::Info, "group-limited", group.to_string(), text)

@@ -126,8 +126,8 @@ impl FlapDamping {
         let text = |Again { resource, node, times, .. }: &Again| {
             let times = if *times == 1 { "once".to_owned() } else { format!("{times} times") };
             format!(
-                "{resource} keeps failing on {node}, {times} after failure_timeout: the pause before the next try grows. \
-                 `hearth release {resource}` ends that."
+                "{resource} keeps failing on {node}, {times} after failure_timeout: the delay before each retry is \
+                 increasing. `hearth release {resource}` ends that."
             )
         };
         self.forgotten.iter().filter(stands).map(text).collect()

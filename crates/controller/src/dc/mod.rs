@@ -107,7 +107,7 @@ pub(crate) fn propose_configuration(cluster: &mut Cluster, fx: &mut Effects, now
             return;
         }
         if !empty {
-            let text = "haresources is the same on all nodes and differs from what runs: it is applied.";
+            let text = "haresources has changed and is the same on all nodes, so it is being applied.";
             fx.events.record_cause(now, Severity::Info, "files-taken", "record", text.to_owned());
         }
         cluster.propose(entry);
@@ -229,7 +229,7 @@ fn propose_admission(
         let word = Entry::Forced { node: name.clone(), permit: PermitKind::Resigned, node_silent: false };
         let new = matches!(rejection, Rejection::Identity { .. }) && next.apply(next.applied.next(), &word).is_ok();
         if !new {
-            fx.problem(now, Severity::Error, "admission-refused", name.as_str(), rejection.to_string());
+            fx.problem(now, Severity::Error, "admission-refused", name.as_str(), rejection.plain());
             return;
         }
         cluster.propose(word);
@@ -238,7 +238,7 @@ fn propose_admission(
     // A node that has never been a member cannot be the loser of a split: its probes decide what is adopted.
     let adopts = is_first_admission && cluster.adopting_nodes().any(|node| *node == name);
     if !adopts && !may_run.is_empty() && !next.is_unclean_with(&name, &may_run) {
-        let reason = "it ran resources of its own during the split".to_owned();
+        let reason = "it ran resources independently during the split".to_owned();
         cluster.propose(Entry::Unclean { node: name, reason, running: may_run, identity: Some(identity) });
     }
     cluster.propose(entry);

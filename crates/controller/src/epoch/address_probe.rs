@@ -143,7 +143,8 @@ impl EpochState {
         };
         let Some(ask) = self.asks.get_mut(resource).filter(|ask| !ask.told) else { return };
         ask.told = true;
-        let text = format!("{who} uses the address {resource}: it is not started here while that lasts.");
+        let text =
+            format!("{who} uses the address {resource}, so this node will not start it until the address is free.");
         fx.events.note(now, Severity::Warning, "wire-answered", resource, text);
     }
 
@@ -208,7 +209,7 @@ impl EpochState {
         let silence = cluster.silence();
         if cluster.connectivity_mut().wire.asked(now, silence) {
             for resource in self.asked_wire.clone() {
-                self.trouble(&resource, "it has not been asked for a while".to_owned());
+                self.trouble(&resource, "the address has not been probed recently".to_owned());
             }
         }
     }

@@ -83,8 +83,8 @@ pub(crate) fn makes_room(
         return false;
     }
     let text = format!(
-        "Not everything runs, and nothing can be decided while this node cannot write its state: it stops what runs here, \
-         so that {peer} can run all."
+        "Some resources are not running, and the cluster cannot start them while this node cannot write its state. \
+         This node is stopping its resources so that {peer} can run all of them."
     );
     fx.problem(now, Severity::Error, "makes-room", peer.as_str(), text);
     true

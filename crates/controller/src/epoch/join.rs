@@ -92,7 +92,7 @@ impl EpochState {
         let Some(peer) = cluster.peer().or_else(|| heard().filter(|_| cluster.is_many())).filter(|_| left_out) else {
             return;
         };
-        let text = format!("{peer} continued without this node, which now rejoins.");
+        let text = format!("{peer} continued without this node, which is now rejoining.");
         fx.events.record_cause(now, Severity::Warning, "left-out", cluster.local().clone(), text);
         let other = OtherSide { peer: &peer, since: now, is_rival: false };
         self.abandon_epoch(cluster, resources, lease, fx, now, other);
@@ -190,7 +190,8 @@ impl EpochState {
                 // It is the voter's machine without the voter's state, or with a daemon that had to give it up (R-WIRE-6):
                 // its word that it does not vote (section 5).
                 if self.resigned.is_none() {
-                    let runs = if join.may_run.is_empty() { "runs nothing" } else { "has not stopped everything" };
+                    let runs =
+                        if join.may_run.is_empty() { "is running no resources" } else { "has not stopped everything" };
                     let text = format!("{from} started without the cluster state and {runs}.");
                     fx.events.record_cause(now, Severity::Warning, "resigned", from, text);
                 }

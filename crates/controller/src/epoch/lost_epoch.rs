@@ -80,8 +80,8 @@ impl EpochState {
         let Some(newest) = claimed.iter().max_by_key(|claimed| claimed.epoch.as_ref().map(|epoch| epoch.number)) else {
             return away().map(|(name, epoch)| {
                 format!(
-                    "{name} had the cluster state when it was last heard (epoch {epoch}), so this node waits for it; if {name} \
-                     is off for good, restart hearthd on every other node"
+                    "{name} had the cluster state at its last heartbeat (epoch {epoch}), so this node is waiting for \
+                     it; if {name} is off for good, restart hearthd on every other node"
                 )
             });
         };
@@ -133,7 +133,10 @@ impl EpochState {
     ) {
         let is_empty = cluster.ledger().record().is_some_and(|record| record.node_order.is_empty());
         let Some(gone) = is_empty.then(|| self.forgotten_by(cluster)).flatten() else { return };
-        let text = format!("{} lost the cluster state before anything was decided: it is begun anew.", gone.join(", "));
+        let text = format!(
+            "{} lost the cluster state before any change was committed, so a new cluster state is being created.",
+            gone.join(", ")
+        );
         fx.events.record_cause(now, Severity::Warning, "left-out", cluster.local().clone(), text);
         self.stop_by_own_record(cluster, resources, lease, fx, now);
     }
@@ -169,7 +172,7 @@ impl EpochState {
             }
             None => return,
         };
-        let text = format!("{why}: this node stops its groups and joins {theirs}.");
+        let text = format!("{why}: this node is stopping its groups and joining {theirs}.");
         fx.events.record_cause(now, Severity::Error, "split-lost", cluster.local().clone(), text);
         let since = lease.last_together().unwrap_or(self.epoch_began_at);
         self.abandon_epoch(cluster, resources, lease, fx, now, OtherSide { peer, since, is_rival: true });
@@ -191,11 +194,13 @@ impl EpochState {
             let Some(known) = record.nodes.get(&node) else { continue };
             if known.unclean.is_none() {
                 let running = record.model.resources().map(|(_, it)| it.id.clone()).collect();
-                let reason = "it comes from the other side of a split".to_owned();
+                let reason = "it was on the other side of a split".to_owned();
                 let claimed = cluster.members().peer(&node).and_then(|peer| peer.last_heartbeat.as_ref());
                 let identity = claimed.map(|claimed| claimed.identity);
-                let text =
-                    format!("{node} comes from the other side of a split: it stops what it ran there, then rejoins.");
+                let text = format!(
+                    "{node} was on the other side of a split. It will stop the resources that it ran there, then \
+                     rejoin."
+                );
                 alert_alone(&mut fx.alerts, cluster, now, AlertKind::Split, &node, text);
                 cluster.propose(Entry::Unclean { node: node.clone(), reason, running, identity });
             }

@@ -78,7 +78,8 @@ impl EpochState {
     fn tell_split(&mut self, fx: &mut Effects, now: Timestamp, peer: &NodeName) {
         let Some(met) = self.met.as_mut().filter(|met| !met.told) else { return };
         met.told = true;
-        let text = format!("Split-brain: {peer} ran alone, too ({}). One of the two nodes has to stop.", met.theirs);
+        let text =
+            format!("Split-brain: {peer} also ran alone ({}). One of the two nodes must stop its groups.", met.theirs);
         fx.events.record_cause(now, Severity::Error, "split-found", peer, text);
     }
 
@@ -112,7 +113,7 @@ impl EpochState {
                 split.told = true;
                 "Not everything has stopped here yet"
             }
-            None => "This node has stopped",
+            None => "This node has stopped its resources",
         };
         let text = format!(
             "There may have been a split-brain: both this node and {peer} may have served for up to {} ms. {end}.",
@@ -190,9 +191,9 @@ impl EpochState {
         }
         let epoch = heartbeat.epoch.as_ref().map(ToString::to_string).unwrap_or_default();
         let (severity, then) = match resources.executor().runs_anything() {
-            true => (Severity::Error, ": everything that runs here is stopped"),
+            true => (Severity::Error, ": stopping all resources on this node"),
             // A machine that has booted.
-            false => (Severity::Info, ", which now rejoins"),
+            false => (Severity::Info, ", which is now rejoining"),
         };
         let text = format!("{} continued without this node (epoch {epoch}){then}.", heartbeat.from);
         fx.events.record_cause(now, severity, "superseded", cluster.local().clone(), text);
@@ -288,7 +289,7 @@ impl EpochState {
             fx.announce_burst = true;
             self.settle_with(cluster, fx, now, peer, theirs.running, took_turns);
         } else if took_turns {
-            let text = format!("{peer} went on while hearthd was stopped here: this node joins it.");
+            let text = format!("{peer} continued while hearthd was stopped on this node, which is now rejoining.");
             fx.events.record_cause(now, Severity::Info, "took-turns", cluster.local().clone(), text);
             self.stop_by_own_record(cluster, resources, lease, fx, now);
         } else {
@@ -298,7 +299,7 @@ impl EpochState {
             let theirs_began = now.before(Duration::from_millis(theirs.age_ms));
             let began = self.epoch_began_at.min(theirs_began);
             let since = lease.last_together().map_or(began, |together| together.min(began));
-            let text = format!("{peer} continues: this node stops its groups.");
+            let text = format!("{peer} keeps its groups, so this node is stopping its own.");
             fx.events.record_cause(now, Severity::Error, "split-lost", cluster.local().clone(), text);
             self.abandon_epoch(cluster, resources, lease, fx, now, OtherSide { peer: &peer, since, is_rival: true });
         }
@@ -315,7 +316,7 @@ impl EpochState {
         took_turns: bool,
     ) {
         if took_turns && running.is_empty() {
-            let text = format!("{peer} joins again: only one of the two nodes ran at a time.");
+            let text = format!("{peer} is rejoining. The two nodes never ran resources at the same time.");
             fx.events.record_cause(now, Severity::Info, "took-turns", &peer, text);
             return;
         }
@@ -340,13 +341,14 @@ impl EpochState {
         if won.flatten().is_some_and(|told| unclean && running.iter().all(|id| told.contains(id))) {
             return;
         }
-        let text = format!("This node continues and {peer} stops: what runs here is not touched.");
+        let text = format!("This node keeps its groups running, and {peer} will stop its own.");
         fx.events.record_cause(now, Severity::Warning, "split-won", &peer, text);
         let local = cluster.local();
-        let told =
-            format!("Split-brain: {peer} and {local} both ran alone. {peer} stops its groups, {local} continues.");
+        let told = format!(
+            "Split-brain: {peer} and {local} both ran alone. {peer} will stop its groups, and {local} continues."
+        );
         alert_alone(&mut fx.alerts, cluster, now, AlertKind::Split, &peer, told);
-        let reason = "it ran alone, too, during the split".to_owned();
+        let reason = "it also ran alone during the split".to_owned();
         let identity =
             cluster.members().peer(&peer).and_then(|it| it.last_heartbeat.as_ref()).map(|claimed| claimed.identity);
         let ran = !running.is_empty();

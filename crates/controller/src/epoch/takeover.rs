@@ -83,7 +83,7 @@ impl EpochState {
         let Permit { peer, kind, reason, .. } = permit;
         let (stored_kind, forced) = (cluster.permit_to_say(*kind), forced_entry(cluster, permit));
         let weight = cluster.record().map_or(0, |record| record.active_on(cluster.local()).count() as u32);
-        let text = format!("Continues without {peer} ({kind}): {reason}.");
+        let text = format!("Continuing without {peer} (permit: {kind}): {reason}.");
         fx.events.record_cause(now, Severity::Warning, "permit", *peer, text);
         let unclean = |reason, running, identity| Entry::Unclean { node: (*peer).clone(), reason, running, identity };
         let mut entries = vec![forced.clone()];
@@ -128,8 +128,8 @@ impl EpochState {
 /// Continues the epoch in which this node ran alone before its restart (R-MEM-8, R-JOIN-2).
 fn resume_alone(cluster: &Cluster, lease: &mut Lease, fx: &mut Effects, now: Timestamp, reason: Option<String>) {
     let text = match reason {
-        Some(reason) => format!("Continues without its peer, as before: {reason}."),
-        None => "No other node was heard: this node continues without its peer, as before.".to_owned(),
+        Some(reason) => format!("Continuing without the peer, as before the restart: {reason}."),
+        None => "No heartbeats from another node: continuing without the peer, as before the restart.".to_owned(),
     };
     lease.set_confirmed();
     fx.record_changed = true;
@@ -146,7 +146,7 @@ fn clear_lost_peer(cluster: &mut Cluster, fx: &mut Effects, now: Timestamp, perm
     {
         return false;
     }
-    fx.events.record_cause(now, Severity::Warning, "permit", *peer, format!("{peer} is lost again: {reason}."));
+    fx.events.record_cause(now, Severity::Warning, "permit", *peer, format!("{peer} is down again: {reason}."));
     cluster.propose(entry);
     true
 }

@@ -51,24 +51,26 @@ impl Waiting {
             }
             WaitReason::Local(LocalFault::VersionRefused) => cluster.own_refusal()?,
             WaitReason::Local(LocalFault::Isolated) => {
-                "no interface of this node has a carrier; plug in its cables".to_owned()
+                "no interface of this node has a link; plug in its cables".to_owned()
             }
             WaitReason::NotAPair => "the nodes in ha.cf here differ from the members of the cluster".to_owned(),
-            WaitReason::Alive(SignOfLife::Heartbeat) => format!("{peer} is alive, so nothing is decided without it"),
+            WaitReason::Alive(SignOfLife::Heartbeat) => {
+                format!("{peer} is alive, so this node cannot continue without it")
+            }
             WaitReason::Alive(SignOfLife::OneWayHeartbeat) => {
-                format!("{peer} is alive but does not hear this node, so it keeps its groups")
+                format!("{peer} is alive but does not receive this node's heartbeats, so it keeps its groups")
             }
             WaitReason::Alive(SignOfLife::Indirect) => return cluster.any_sign_of_life(now).map(Waiting::for_sign),
-            WaitReason::NotLostYet => format!("{peer} is not heard, and is still waited for"),
+            WaitReason::NotLostYet => format!("still waiting for a heartbeat from {peer}"),
             WaitReason::OtherRules(rules) => return Some(Waiting::for_other_rules(cluster, peer, rules)),
             WaitReason::TooFewPings => {
                 let (reached, total) = cluster.connectivity().pings(now, cluster.config().cluster.timing.lease());
-                format!("{peer} is lost, and only {reached} of {total} ping targets answer this node")
+                format!("{peer} is lost, and only {reached} of {total} ping nodes answer this node")
             }
-            WaitReason::PingsUnstable => format!("{peer} is lost, and the ping targets have only just begun to answer"),
+            WaitReason::PingsUnstable => format!("{peer} is lost, and the ping nodes have only just begun to answer"),
             WaitReason::HostAnswers => format!(
-                "{peer} sends no heartbeat, but an address of it still answers: start hearthd there, or switch that \
-                 machine off"
+                "{peer} sends no heartbeat, but one of its addresses still answers: start hearthd there, or switch \
+                 that machine off"
             ),
             WaitReason::ProbingHost => format!("this node is still checking whether the addresses of {peer} answer"),
             WaitReason::NoLock => format!("{peer} is lost, and {}", lease.claimed_since(cluster, now).err()?),
@@ -77,8 +79,8 @@ impl Waiting {
             }
             WaitReason::Manual => {
                 return Some(Waiting::with_remedy(format!(
-                    "{peer} is lost, and `unfenced_takeover no` leaves the decision to you; if it is off: `hearth node \
-                     confirm-off {peer}`; if not: start hearthd there"
+                    "{peer} is lost, and `unfenced_takeover no` leaves the decision to you; if it is off, run `hearth \
+                     node confirm-off {peer}`; otherwise start hearthd there"
                 )));
             }
         };
@@ -89,25 +91,25 @@ impl Waiting {
         let confirm = format!("`hearth node confirm-off {peer}`");
         Waiting::with_remedy(match rules {
             OtherRules::OtherVoters => format!(
-                "{peer} is in a cluster with {}, which ha.cf does not name here; make ha.cf the same on every node, then \
-                 restart hearthd here",
+                "{peer} is in a cluster with {}, which ha.cf on this node does not list; make ha.cf the same on every \
+                 node, then restart hearthd here",
                 cluster.unlisted_voters(peer).join(", ")
             ),
             OtherRules::OtherConfiguration => format!(
-                "{peer} was heard with another ha.cf, and may run with other nodes; make ha.cf the same on every node and \
-                 start hearthd there; if it is off: {confirm}"
+                "{peer} last reported a different ha.cf, and may be running with other nodes; make ha.cf the same on \
+                 every node and start hearthd there; if it is off, run {confirm}"
             ),
             OtherRules::NeedsNoLock => format!(
-                "this node has no saved state, and {peer} was heard since it started and may run alone; if {peer} is off: \
-                 {confirm}; if not: start hearthd there"
+                "this node has no saved state, and {peer} has sent heartbeats since this node started, so it may be \
+                 running alone; if {peer} is off, run {confirm}; otherwise start hearthd there"
             ),
             OtherRules::TiebreakerRemoved => format!(
-                "ha.cf no longer names the tiebreaker, which {peer} may have used since; start {peer}, \
-                 restart hearthd here with the previous ha.cf, or if {peer} is off: {confirm}"
+                "ha.cf no longer names the tiebreaker, which {peer} may have used since; start {peer}, restart hearthd \
+                 here with the previous ha.cf, or if {peer} is off, run {confirm}"
             ),
             OtherRules::StartsAlone => format!(
-                "{peer} may have done so since, and no fence device says that it is off; start {peer}, or if it is off: \
-                 {confirm}"
+                "{peer} may have done so since, and no fence device reports it as off; start {peer}, or if it is off, \
+                 run {confirm}"
             ),
         })
     }
@@ -137,11 +139,13 @@ impl Waiting {
         match uncleared {
             Uncleared::UntilHostIsSilent => None,
             Uncleared::UntilConfirmed => Some(Waiting::with_remedy(format!(
-                "file systems that {peer} may have mounted wait until {peer} is back, or until `hearth node confirm-off \
-                 {peer}`"
+                "file systems that {peer} may have mounted will not be taken over until {peer} is back, or until you \
+                 run `hearth node confirm-off {peer}`"
             ))),
             Uncleared::UntilReset(at) => {
-                let text = format!("what ran on {peer} besides addresses moves when its watchdog must have reset it");
+                let text = format!(
+                    "the resources of {peer} other than addresses will move once its watchdog must have reset it"
+                );
                 Some(Waiting { until: Some(at), ..Waiting::new(text) })
             }
         }
@@ -157,14 +161,14 @@ pub(super) fn permit_reason(
     (evidence, kind): (Evidence, PermitKind),
 ) -> String {
     match (evidence, kind) {
-        (Evidence::Released, _) => format!("{peer} started without saved state and runs nothing"),
+        (Evidence::Released, _) => format!("{peer} started without saved state and is running no resources"),
         (Evidence::Fenced, _) => {
             format!("{peer} is lost, and {}", fencing.fencing_confirmation(cluster, peer).unwrap_or_default())
         }
         (Evidence::Expired, _) => format!("{peer} is lost, and this node holds the disk lock"),
         (Evidence::Assumed, PermitKind::Tiebreaker) => {
             let (reached, total) = cluster.connectivity().pings(now, cluster.config().cluster.timing.lease());
-            format!("{peer} is lost, {reached} of {total} ping targets answer, and no address of {peer} does")
+            format!("{peer} is lost, {reached} of {total} ping nodes answer, and no address of {peer} does")
         }
         (Evidence::Assumed, _) => {
             format!("no heartbeat from {peer} for deadtime, and neither fencing nor a tiebreaker is configured")

@@ -124,7 +124,7 @@ impl Fencing {
             cluster.members_mut().called_off(node, is_off);
         }
         if said(cluster) && !before && (now < cluster.members().boot_ends() || cluster.starts_alone()) {
-            let text = format!("{node} has not been heard, and its fence device says that it is off.");
+            let text = format!("{node} has sent no heartbeat, and its fence device reports that it is off.");
             fx.events.note(now, Severity::Info, "node-is-off", node, text);
         }
         true

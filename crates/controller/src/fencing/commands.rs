@@ -18,13 +18,13 @@ fn other(cluster: &Cluster, name: &str) -> Result<NodeName, Reply> {
     let node = NodeName::new(name);
     if node == *cluster.local() {
         let help = "run it on another node";
-        return Err(refused(format!("{node} is this node itself"), Some(help), false));
+        return Err(refused(format!("{node} is the local node"), Some(help), false));
     }
     // One that ha.cf names no more can still be in the way by what is agreed.
     let agreed = cluster.record().is_some_and(|record| record.nodes.contains_key(&node));
     if !agreed && !cluster.config().cluster.nodes.contains(&node) {
         let known: Vec<&str> = cluster.config().cluster.nodes.iter().map(NodeName::as_str).collect();
-        return Err(refused(format!("there is no node {node}; there are: {}", known.join(", ")), None, false));
+        return Err(refused(format!("there is no node {node}; the nodes are: {}", known.join(", ")), None, false));
     }
     Ok(node)
 }
@@ -59,7 +59,13 @@ impl Fencing {
             let reason = format!("this node may not fence {node}: {why}");
             return Err(refused(reason, Some(&help), false));
         }
-        fx.events.record_cause(now, Severity::Info, "ordered", &node, format!("Ordered: fence {node} by {by}."));
+        fx.events.record_cause(
+            now,
+            Severity::Info,
+            "ordered",
+            &node,
+            format!("Command accepted: fence {node} by {by}."),
+        );
         let admission = lost_under(cluster, &node).filter(|_| cluster.is_many());
         self.fence_at_once(cluster, now, &node, admission);
         self.ordered.entry(node).or_default().push((token, now));
@@ -84,16 +90,16 @@ impl Fencing {
     ) -> Result<(), Reply> {
         let node = other(cluster, name)?;
         if !cluster.members().is_alive(&node) || !record.is_admitted(&node) {
-            let help = "`hearth status` says why";
+            let help = "`hearth status` shows the reason";
             return Err(refused(
-                format!("{node} does not take part, and this needs a whole cluster"),
+                format!("{node} is not an online member, and a drill needs a complete cluster"),
                 Some(help),
                 false,
             ));
         }
         if let Some(resource) = record.active_on(&node).next() {
-            let help = format!("`hearth move --from {node}` moves all that runs there away");
-            return Err(refused(format!("{node} runs {resource}"), Some(&help), false));
+            let help = format!("`hearth move --from {node}` moves all groups off that node");
+            return Err(refused(format!("{node} is running {resource}"), Some(&help), false));
         }
         self.fence_by_hand(cluster, fx, now, token, node.clone(), &format!("{by} as a drill"))?;
         self.drills.insert(node);
@@ -115,7 +121,7 @@ impl Fencing {
         };
         let waits = cluster.fence_levels(&node).into_iter().flatten().collect();
         if cluster.fence_levels(&node).is_empty() {
-            let help = format!("a line in ha.cf: stonith_host * TYPE ... pcmk_host_list={node}");
+            let help = format!("add a line to ha.cf: stonith_host * TYPE ... pcmk_host_list={node}");
             let reason = format!("this node has no fence device for {node}");
             return fx.reply(token, refused(reason, Some(&help), false), false);
         }
@@ -133,13 +139,21 @@ impl Fencing {
         by: &str,
     ) -> Reply {
         if !cluster.ledger().is_dc() {
-            let help = "say it on the node that `hearth status` shows as current DC";
-            return refused(format!("only the DC can go by the word that {node} is off now"), Some(help), false);
+            let help = "run the command on the node that `hearth status` shows as the current DC";
+            return refused(
+                format!("at the moment, only the DC can accept a confirmation that {node} is off"),
+                Some(help),
+                false,
+            );
         }
-        let how = format!("{by} says that it is off");
+        let how = format!("confirmed by {by}");
         fx.events.record_cause(now, Severity::Warning, "confirmed-off", &node, format!("{node} is off: {how}."));
         self.words.insert(node.clone(), how);
-        Reply::Done { text: format!("{node} counts as off; services start without it."), took_ms: 0, notes: Vec::new() }
+        Reply::Done {
+            text: format!("{node} is confirmed off; services will start without it."),
+            took_ms: 0,
+            notes: Vec::new(),
+        }
     }
 
     fn rehearsed(&self, cluster: &Cluster, now: Timestamp, rehearsal: &Rehearsal) -> Reply {
@@ -150,7 +164,7 @@ impl Fencing {
             match self.last_check(position) {
                 Some(Ok(said)) => good.push(format!("{}: {said}", device.name)),
                 Some(Err(why)) => bad.push(format!("{}: {why}", device.name)),
-                None => bad.push(format!("{}: it gave no answer", device.name)),
+                None => bad.push(format!("{}: no response", device.name)),
             }
         }
         let node = &rehearsal.node;
@@ -174,17 +188,17 @@ pub(crate) fn other_that_is_silent(
     let (members, lost_at) = (cluster.members(), cluster.members().lost_at(&node));
     let is_unheard = members.peer(&node).is_some_and(|peer| peer.liveness == Liveness::NeverSeen);
     if is_unheard && now < members.silent_until(&node) {
-        let reason = format!("{node} has not been heard since this node started, and may still be booting");
+        let reason = format!("{node} has sent no heartbeat since this node started, and may still be booting");
         let help = format!("try again in {} s", lost_at.since(now).as_millis().div_ceil(1000));
         return Err(refused(reason, Some(&help), false));
     }
     if members.is_alive(&node) || now < lost_at {
         let help = "to stop it, run `hearth stop` there".to_owned();
-        return Err(refused(format!("{node} is not off: its heartbeats arrive"), Some(&help), false));
+        return Err(refused(format!("{node} is not off: it is still sending heartbeats"), Some(&help), false));
     }
     if lease.is_cut_off(cluster) {
         let help = "plug in a heartbeat link first";
-        let reason = format!("no interface of this node has a carrier, so it cannot tell whether {node} is off");
+        let reason = format!("no interface of this node has a link, so it cannot tell whether {node} is off");
         return Err(refused(reason, Some(help), false));
     }
     Ok(node)
@@ -203,7 +217,7 @@ impl Fencing {
         let took = |since: Timestamp| now.since(since).as_millis() as u64;
         for (node, result) in std::mem::take(&mut self.ended) {
             self.drills.remove(&node);
-            let how = "its fence device confirmed it, ordered by hand".to_owned();
+            let how = "its fence device confirmed a manual fence command".to_owned();
             if result.is_ok() && cluster.is_many() && lost_under(cluster, &node).is_some() {
                 let off = self.off(cluster, &node, how, None);
                 agreement.submit(cluster, off.into_iter().collect());
@@ -232,7 +246,7 @@ impl Fencing {
             } else if self.words.contains_key(node) {
                 self.told.push(told);
             } else {
-                let reason = format!("{node} is not off: a heartbeat of it has arrived");
+                let reason = format!("{node} is not off: a heartbeat from it has arrived");
                 fx.reply(*token, Reply::Failed { reason, help: None }, false);
             }
         }
@@ -262,7 +276,7 @@ impl Fencing {
         let held = cluster.record().is_some_and(|record| record.active_on(node).next().is_some());
         let decides = cluster.is_many() || (cluster.ledger().is_sole() && lease.confirmed());
         if !held && decides {
-            let text = format!("Nothing waits for {node}: nothing was running there.");
+            let text = format!("Nothing is waiting for {node}: no resources were running there.");
             return Some(Err(Reply::Done { text, took_ms: 0, notes: Vec::new() }));
         }
         if cluster.is_many() {
@@ -285,7 +299,7 @@ impl Fencing {
         by: &str,
     ) -> Result<Wish, Reply> {
         if lost_under(cluster, &node).is_none() {
-            let reason = format!("{node} is not lost in the cluster state, so its groups stay there");
+            let reason = format!("{node} has not been declared lost, so its groups stay there");
             return Err(refused(reason, Some("see `hearth status`"), false));
         }
         let (request, how) = (requests.next_request(cluster), format!("confirmed by {by}"));
@@ -293,8 +307,8 @@ impl Fencing {
         let needed = if is_unclean_outside(cluster, &node) { CLEAN_WHEN_OFF_FROM } else { FENCED_FROM };
         let entry = self.off(cluster, &node, how.clone(), Some(request.clone()));
         let Some(entry) = entry.filter(|_| needed == FENCED_FROM || wire >= needed) else {
-            let reason = format!("protocol version {wire} is in use, and this needs {needed}");
-            let help = format!("upgrade hearthd on every node (`hearth status` says which), or start {node}");
+            let reason = format!("protocol version {wire} is in use, and this command needs {needed}");
+            let help = format!("upgrade hearthd on every node (`hearth status` shows the versions), or start {node}");
             return Err(refused(reason, Some(&help), false));
         };
         let told = (Severity::Warning, "confirmed-off", node.to_string(), format!("{node} is off: {how}."));

@@ -71,10 +71,10 @@ pub(crate) fn fence_for_stop(cluster: &Cluster, record: &Record, node: &NodeName
     let others: Vec<&str> = others.map(ResourceId::as_str).collect();
     let besides = match others.is_empty() {
         true => String::new(),
-        false => format!(", which also ends {}", others.join(", ")),
+        false => format!(", which also stops {}", others.join(", ")),
     };
     let fate = fate(cluster, record, resource, node);
-    Some(format!("{resource} {fate} on {node}, so {node} is fenced{besides}"))
+    Some(format!("{resource} {fate} on {node}, so {node} will be fenced{besides}"))
 }
 
 /// Whether a machine that the record calls lost is kept out, though it is heard: it is turned off first.
@@ -96,7 +96,7 @@ impl Fencing {
         let stands = self.fence_text(cluster, cluster.last_wake_at(), node);
         let stands = if stands.is_empty() { stands } else { format!(" ({stands})") };
         let why = fence_for_stop(cluster, record, node)?;
-        Some(format!("{why}{stands}, unless you end {id} there by hand, then `hearth clear {id}`"))
+        Some(format!("{why}{stands}, unless you stop {id} there by hand and run `hearth clear {id}`"))
     }
 
     /// The rest of it has a deadtime to stop in order. True if that begins now.

@@ -95,8 +95,8 @@ impl Fencing {
             self.fencing_confirmation(cluster, node).is_some_and(|how| unsaid(how, node)) && needs_fence(record, node)
         };
         let text = |node: &NodeName| {
-            let why = format!("protocol version {wire} is in use, and this needs {FENCED_FROM}");
-            format!("{node} was fenced, but its groups wait for it: {why}. Start {node}.")
+            let why = format!("protocol version {wire} is in use, and failover after fencing needs {FENCED_FROM}");
+            format!("{node} was fenced, but its groups cannot fail over: {why}. Start {node}.")
         };
         self.fences.keys().filter(waits).map(text).collect()
     }

@@ -241,10 +241,10 @@ impl Fencing {
     ) -> String {
         if self.rests_for(cluster, requests, peer) {
             let remedy = match cluster.has_maintenance_mode() {
-                true => "remove maintenance-mode=true from resources.crm, then `hearth reload`",
+                true => "remove maintenance-mode=true from resources.crm, then run `hearth reload`",
                 false => "`hearth maintenance off`",
             };
-            return format!("{peer} is lost, and is fenced when the maintenance ends: {remedy}");
+            return format!("{peer} is lost, and will be fenced when maintenance ends: {remedy}");
         }
         self.want(cluster, now, peer, Duration::ZERO, None);
         // No turn is waited for by an operator's command, or where the peer is fenced only if it is off.
@@ -253,13 +253,13 @@ impl Fencing {
         if let Some((turns, wanted)) = turns.zip(self.fences.get_mut(peer)) {
             wanted.fence.take_turns(turns);
         }
-        let way = format!("if it is off: `hearth node confirm-off {peer}`");
+        let way = format!("if it is off, run `hearth node confirm-off {peer}`");
         if cluster.fence_levels(peer).is_empty() {
             return format!("{peer} is lost, and this node has no fence device for it; {way}");
         }
         if let Some(why) = self.no_right_to_fence(cluster, peer) {
             let said = match self.asks_to_start_alone(cluster, lease) {
-                true => ", and no fence device says that it is off",
+                true => ", and no fence device reports it as off",
                 false => "",
             };
             return format!("{peer} is lost and must be fenced first, but {why}{said}; start {peer}, or {way}");

@@ -50,8 +50,9 @@ impl Fencing {
         let listens = now < cluster.members().started_at() + initdead;
         for name in &unseen {
             let text = format!(
-                "Nothing is started yet: {name} has not joined, and may still run services of before. It is fenced when it has been \
-                 silent for initdead ({initdead:?}); if it is off: `hearth node confirm-off {name}`."
+                "Nothing is started yet: {name} has not joined, and may still be running services from before. It will \
+                 be fenced when it has been silent for initdead ({initdead:?}); if it is off, run `hearth node \
+                 confirm-off {name}`."
             );
             fx.problem(now, Severity::Warning, "unseen", name.as_str(), text);
             // Only what is decided names whom to fence: another list may have been proposed before.

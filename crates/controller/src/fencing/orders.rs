@@ -50,7 +50,7 @@ impl Fencing {
         for node in self.ordered.keys().cloned().collect::<Vec<_>>() {
             let running = self.fences.get(&node).is_some_and(|wanted| wanted.fence.is_running());
             if cluster.members().is_alive(&node) && !running && !self.is_idle_drill(cluster, &node) {
-                self.ended.push((node, Err("a heartbeat of it has arrived".to_owned())));
+                self.ended.push((node, Err("a heartbeat from it has arrived".to_owned())));
             } else {
                 self.wanted.insert(node);
             }

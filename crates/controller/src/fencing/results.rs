@@ -72,7 +72,7 @@ fn left_off(cluster: &Cluster, fence: &Fence) -> String {
 pub(crate) fn tell_left_off(cluster: &Cluster, fx: &mut Effects, now: Timestamp, node: &NodeName, fence: &Fence) {
     let names = left_off(cluster, fence);
     if !names.is_empty() {
-        let text = format!("{names} left a supply of {node} switched off: switch it on yourself.");
+        let text = format!("{names} left a power supply of {node} switched off: switch it on yourself.");
         fx.events.record_cause(now, Severity::Warning, "left-off", node, text);
     }
 }
@@ -99,16 +99,14 @@ impl Fencing {
                 let text = format!("{device} has switched {node} off; {all} must do so, too.");
                 (Severity::Info, "fenced-in-part", text)
             }
-            (Ended::Off, _) => {
-                let say = if level.len() > 1 { "say" } else { "says" };
-                (Severity::Warning, "node-fenced", format!("{node} was fenced: {all} {say} it."))
-            }
+            (Ended::Off, _) => (Severity::Warning, "node-fenced", format!("{node} was fenced: confirmed by {all}.")),
             (Ended::Failed | Ended::AllFailed, _) => {
                 let why = result.as_ref().err().map(String::as_str).unwrap_or_default();
                 let stays = self.fences.get(node).filter(|_| level.len() > 1);
                 let stays = stays.map(|wanted| left_off(cluster, &wanted.fence)).filter(|names| !names.is_empty());
-                let stays =
-                    stays.map(|names| format!(" The supply that {names} switched off stays off.")).unwrap_or_default();
+                let stays = stays
+                    .map(|names| format!(" The power supply that {names} switched off stays off."))
+                    .unwrap_or_default();
                 (Severity::Error, "fence-failed", format!("{device} could not fence {node}: {why}.{stays}"))
             }
         }
@@ -139,7 +137,7 @@ impl Fencing {
                 wanted.fence.ordered_on(now, id);
                 wanted.told = Some(Told { task, device: device.name.clone(), level });
             }
-            let text = format!("{} switches {node} on again.", device.name);
+            let text = format!("{} is switching {node} on again.", device.name);
             fx.events.note(now, Severity::Info, "switch-on-ordered", &node, text);
             let (timeout, heard_at) =
                 (cluster.config().cluster.fencing.time_for(&device, task), cluster.heard_at(&node));

@@ -60,7 +60,10 @@ impl Fencing {
             return None;
         }
         Some(match has_a_part(cluster) {
-            true => "this node has not heard from it since it booted, so it might itself be the one that was fenced",
+            true => {
+                "this node has received no heartbeat from it since booting, so it might itself be the one that was \
+                 fenced"
+            }
             false => "this node is not a member of the cluster that it may be serving",
         })
     }

@@ -63,7 +63,7 @@ impl Fencing {
         let names: Option<Vec<&str>> =
             wanted.fence.level().iter().map(|at| Some(&*cluster.devices().get(*at)?.name)).collect();
         let names = names.filter(|names| !names.is_empty())?;
-        let say = if names.len() > 1 { "say" } else { "says" };
+        let say = if names.len() > 1 { "report" } else { "reports" };
         Some(format!("{} {say} that it was switched off", names.join(" and ")))
     }
 

@@ -80,8 +80,8 @@ impl DiskClaim {
         let device = &told.device;
         if let Some(trouble) = &self.trouble {
             return Some(format!(
-                "The tiebreaker {device} cannot be used: {trouble}. If this node loses {}, it stops its groups, unless it \
-                 runs alone already.",
+                "The tiebreaker {device} cannot be used: {trouble}. If this node loses {}, it will stop its groups, \
+                 unless it is already running alone.",
                 told.other
             ));
         }
@@ -100,9 +100,9 @@ pub(crate) fn note_counted_on(cluster: &Cluster) -> Option<String> {
         };
     let other = cluster.only_other()?;
     Some(format!(
-        "{other} uses `tiebreaker {named}`, which is missing in ha.cf here: this node runs its groups only while {other} \
-         hears it{}. Write the same ha.cf on both.",
-        if named == "ping" { " or the ping targets answer" } else { "" }
+        "{other} uses `tiebreaker {named}`, which is missing from ha.cf here, so this node runs its groups only while \
+         {other} receives its heartbeats{}. Make ha.cf the same on both nodes.",
+        if named == "ping" { " or the ping nodes answer" } else { "" }
     ))
 }
 
@@ -205,7 +205,7 @@ impl DiskClaim {
                 cluster,
                 fx,
                 now,
-                format!("it has not answered for {} ms", silent.as_millis()),
+                format!("it has not responded for {} ms", silent.as_millis()),
             );
         }
     }
@@ -342,7 +342,7 @@ impl Lease {
             _ if cluster.ledger().has_no_epoch() && !cluster.ledger().given_up().is_empty() => {
                 format!("{} continues, and this node must rejoin it", told.other)
             }
-            _ => format!("this node asks for the disk lock on {}", told.device),
+            _ => format!("this node is requesting the disk lock on {}", told.device),
         })
     }
 

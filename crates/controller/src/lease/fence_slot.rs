@@ -61,7 +61,8 @@ impl FenceSlot {
     pub(crate) fn note(&self) -> Option<String> {
         if let Some(by) = &self.pill {
             return Some(format!(
-                "{by} has fenced this node through the shared disk: it runs nothing until it has rebooted."
+                "{by} has fenced this node through the shared disk: this node will run no resources until it has \
+                 rebooted."
             ));
         }
         let device = &self.told.as_ref()?.device;
@@ -95,8 +96,8 @@ impl FenceSlot {
                 self.seen = Some((seen.began_at, seen.patience));
                 if let Some(by) = seen.pill.filter(|_| self.pill.is_none()) {
                     let text = format!(
-                        "{by} has fenced this node through the shared disk (poison pill): it stops everything, and its \
-                         watchdog resets it."
+                        "{by} has fenced this node through the shared disk (poison pill): this node is stopping \
+                         everything, and its watchdog will reset it."
                     );
                     fx.events.record_cause(now, Severity::Error, "poisoned", cluster.local().clone(), text);
                     self.pill = Some(by);
@@ -105,8 +106,8 @@ impl FenceSlot {
             Err(trouble) => {
                 if self.trouble.is_none() {
                     let text = format!(
-                        "The slot of this node on {device} cannot be used: {trouble}. If this node also loses its peer, it \
-                         stops everything."
+                        "The slot of this node on {device} cannot be used: {trouble}. If this node also loses its \
+                         peer, it will stop everything."
                     );
                     fx.events.note(now, Severity::Error, "slot-fails", cluster.local().clone(), text);
                 }
@@ -163,7 +164,7 @@ impl Lease {
                 cluster,
                 fx,
                 now,
-                Err(format!("it has not answered for {} ms", now.since(at).as_millis())),
+                Err(format!("it has not responded for {} ms", now.since(at).as_millis())),
             );
         }
         let order = self.watchdog.slot_order(cluster);

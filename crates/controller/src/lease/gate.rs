@@ -156,7 +156,7 @@ impl Lease {
             return Vec::new();
         }
         for resource in &newly {
-            let text = format!("{resource} is removed: its interface has no carrier.");
+            let text = format!("Removed {resource}: its interface has no link.");
             fx.events.record_cause(now, Severity::Error, "address-withdrawn", resource, text);
         }
         fx.out.push(Output::GateShut { resources: newly.clone() });
@@ -183,8 +183,7 @@ impl Lease {
             return contested;
         }
         for resource in &contested {
-            let text =
-                format!("{resource} is removed: it was not reachable here, and another node may have it by now.");
+            let text = format!("Removed {resource}: it was not reachable here, and another node may have it by now.");
             fx.events.record_cause(now, Severity::Warning, "address-withdrawn", resource, text);
             Arc::make_mut(held).remove(resource);
         }
@@ -236,7 +235,8 @@ impl Lease {
             match &trouble {
                 Some(trouble) => {
                     let text = format!(
-                        "The address gate (nftables) is damaged: {trouble}. If hearthd dies now, its addresses answer until their kernel lifetime ends."
+                        "The address gate (nftables) is damaged: {trouble}. If hearthd dies now, its addresses will \
+                         keep answering until their kernel lifetime ends."
                     );
                     fx.events.note(now, Severity::Warning, "gate-broken", cluster.local().clone(), text);
                 }

@@ -129,8 +129,8 @@ impl Lease {
         }
         fx.beat_now = true;
         let (severity, name, text) = match carrier {
-            Carrier::Up => (Severity::Info, "carrier-up", format!("{interface} has carrier.")),
-            Carrier::Down => (Severity::Warning, "carrier-lost", format!("{interface} has no carrier.")),
+            Carrier::Up => (Severity::Info, "carrier-up", format!("{interface} has a link.")),
+            Carrier::Down => (Severity::Warning, "carrier-lost", format!("No link on {interface}.")),
             Carrier::Unknown => return,
         };
         if carrier == Carrier::Up {

@@ -348,7 +348,7 @@ impl Lease {
         let listened = self.suspended.is_some_and(|suspension| now.since(suspension.since) >= timing.deadtime);
         if listened && !hears_another_line(cluster) {
             self.doubts = cluster.any_refused_words(now).is_some();
-            self.resume(cluster, fx, now, "no other node was heard for deadtime");
+            self.resume(cluster, fx, now, "no heartbeat arrived from another node within deadtime");
         }
         self.doubts = self.doubts && cluster.any_refused_words(now).is_some();
         let holding = resources.executor().holds_anything();
@@ -366,10 +366,10 @@ impl Lease {
         if isolated != self.isolated {
             self.isolated = isolated;
             if isolated {
-                let text = "No interface of this node has a carrier: it stops its groups.".to_owned();
+                let text = "No interface of this node has a link, so the node is stopping its groups.".to_owned();
                 fx.events.record_cause(now, Severity::Error, "isolated", cluster.local().clone(), text);
             } else {
-                let text = "This node has a carrier again.".to_owned();
+                let text = "An interface of this node has a link again.".to_owned();
                 fx.events.record_cause(now, Severity::Info, "isolated-ended", cluster.local().clone(), text);
                 // It has stopped what it held: by now another may have it (R-LEASE-5, silence).
                 self.suspend(cluster, fx, now);

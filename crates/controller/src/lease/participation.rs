@@ -124,20 +124,20 @@ impl Lease {
         self.doubts = false;
         if !self.confirmed {
             self.set_confirmed();
-            let text = format!("{} confirms the cluster state of this node.", heartbeat.from);
+            let text = format!("{} has confirmed this node's cluster state.", heartbeat.from);
             fx.events.note(now, Severity::Info, "confirmed", cluster.local().clone(), text);
             fx.record_changed = true;
         }
         let heard = heartbeat.peers.iter().find(|report| report.node == *cluster.local()).map(|report| report.heard);
         if self.suspended.is_some_and(|suspension| heard.is_some_and(|heard| heard > suspension.number)) {
-            self.resume(cluster, fx, now, &format!("{} is in the same cluster state", heartbeat.from));
+            self.resume(cluster, fx, now, &format!("{} has the same cluster state", heartbeat.from));
         }
     }
 
     /// This node did not run for longer than a lease (R-MEM-5).
     pub(crate) fn paused(&mut self, cluster: &mut Cluster, fx: &mut Effects, now: Timestamp, gap: Duration) {
         let text = format!(
-            "This node was frozen for {} ms: it starts nothing until it has heard from the cluster.",
+            "This node was frozen for {} ms: it will start nothing until it has contact with the cluster again.",
             gap.as_millis()
         );
         fx.events.record_cause(now, Severity::Warning, PAUSED, cluster.local().clone(), text);

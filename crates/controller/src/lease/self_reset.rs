@@ -121,12 +121,13 @@ impl SelfReset {
             let (severity, name, text) = match &able {
                 Ok(()) => {
                     let text = format!(
-                        "If a stop fails, this node resets itself {budget:?} after it has lost the right to its resources."
+                        "If a stop fails, this node will reset itself {budget:?} after it has lost the right to its \
+                         resources."
                     );
                     (Severity::Info, "self-fence-armed", text)
                 }
                 Err(why) => {
-                    let text = format!("`self_fence` resets nothing: {why}.");
+                    let text = format!("`self_fence` cannot reset this node: {why}.");
                     (Severity::Error, "self-fence-failed", text)
                 }
             };
@@ -170,8 +171,8 @@ impl Lease {
             Step::Rest => None,
             Step::Begin => {
                 let text = format!(
-                    "This node may no longer run {}, which has not stopped yet: this node resets itself in {budget:?} \
-                     unless it stops.",
+                    "This node may no longer run {}, which has not stopped yet: this node will reset itself in \
+                     {budget:?} unless the stop succeeds.",
                     what()
                 );
                 fx.events.record_cause(now, Severity::Warning, "self-fence-begun", cluster.local().clone(), text);
@@ -179,14 +180,15 @@ impl Lease {
             }
             Step::End { since } => {
                 let millis = now.since(since).as_millis();
-                let text = format!("This node does not reset itself: its resources have stopped after {millis} ms.");
+                let text = format!("This node will not reset itself: its resources stopped after {millis} ms.");
                 fx.events.record_cause(now, Severity::Info, "self-fence-over", cluster.local().clone(), text);
                 None
             }
             Step::Reset => {
                 let what = what();
                 let text = format!(
-                    "{what} did not stop within {budget:?}, and this node may no longer run it: this node resets itself."
+                    "{what} did not stop within {budget:?}, and this node may no longer run it: this node is resetting \
+                     itself."
                 );
                 fx.events.record_cause(now, Severity::Error, "self-fenced", cluster.local().clone(), text);
                 Some(Output::ResetSelf { what })
@@ -204,7 +206,7 @@ impl Lease {
     pub(crate) fn self_fence_note(&self, cluster: &Cluster, resources: &Resources, now: Timestamp) -> Option<String> {
         let budget = hearth_config::self_fence_budget(cluster.config())?;
         if let Some(Err(why)) = &self.self_reset.able {
-            return Some(format!("`self_fence` resets nothing: {why}."));
+            return Some(format!("`self_fence` cannot reset this node: {why}."));
         }
         let since = self.self_reset.left.since?;
         let what: Vec<String> = self.overdue(resources, now).iter().map(ToString::to_string).collect();
@@ -213,7 +215,7 @@ impl Lease {
             [one] => format!("{one} stops"),
             all => format!("these stop: {}", all.join(", ")),
         };
-        Some(format!("This node resets itself in {left} s unless {unless}."))
+        Some(format!("This node will reset itself in {left} s unless {unless}."))
     }
 }
 

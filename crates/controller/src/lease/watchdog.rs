@@ -98,7 +98,9 @@ impl Watchdog {
     pub(crate) fn note(&self) -> Option<String> {
         let device = &self.device.as_ref()?.device;
         if self.left_since.is_some() {
-            return Some(format!("{device} is not pinged: it resets this node unless its resources stop."));
+            return Some(format!(
+                "{device} is no longer being pinged: it will reset this node unless the resources stop."
+            ));
         }
         self.trouble.as_ref().map(|trouble| format!("The watchdog {device} is not armed: {trouble}."))
     }
@@ -224,11 +226,11 @@ impl Lease {
                 let held = &resources.executor().held() | &self.watchdog.lost;
                 let held: Vec<String> = held.iter().map(ToString::to_string).collect();
                 let text = if self.fence_slot.is_poisoned() {
-                    format!("The watchdog is no longer pinged: it resets this node within {timeout:?}.")
+                    format!("The watchdog is no longer pinged: it will reset this node within {timeout:?}.")
                 } else {
                     format!(
-                        "This node may no longer run {}, which has not stopped yet: the watchdog resets this node within \
-                         {timeout:?} unless it stops.",
+                        "This node may no longer run {}, which has not stopped yet: the watchdog will reset this node \
+                         within {timeout:?} unless the stop succeeds.",
                         held.join(", ")
                     )
                 };
@@ -264,7 +266,8 @@ impl Lease {
             Err(trouble) => {
                 self.watchdog.armed = None;
                 if self.watchdog.trouble.as_ref() != Some(&trouble) {
-                    let text = format!("The watchdog is not armed: {trouble}. Nothing resets this node if it hangs.");
+                    let text =
+                        format!("The watchdog is not armed: {trouble}. Nothing will reset this node if it hangs.");
                     fx.events.note(now, Severity::Error, "watchdog-failed", cluster.local().clone(), text);
                     self.watchdog.trouble = Some(trouble);
                 }

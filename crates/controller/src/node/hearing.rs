@@ -165,7 +165,7 @@ impl Node {
                     if self.cluster.ledger().has_no_epoch() && !self.epoch.may_consent(&self.cluster) => {}
                 message => {
                     if matches!(&message, LedgerMessage::Offer { record } if self.cluster.is_superseded_by(record)) {
-                        self.come_back_as_another(now, "from before this node was let in anew");
+                        self.come_back_as_another(now, "older than this node's latest admission to the cluster");
                     }
                     self.cluster.ledger_mut().handle(from, message);
                 }
@@ -210,7 +210,7 @@ impl Node {
             PeerMessage::WantsToLeave => {
                 if self.cluster.set_leaving(from, true) {
                     let runs = self.cluster.record().is_some_and(|record| record.active_on(from).next().is_some());
-                    let first = if runs { ": its groups move away first" } else { "" };
+                    let first = if runs { ": its groups will move away first" } else { "" };
                     let text = format!("{from} is shutting down{first}.");
                     self.fx.events.record_cause(now, Severity::Info, "node-leaving", from, text);
                 }
@@ -222,8 +222,8 @@ impl Node {
     /// that never was here. What it has forgotten it cannot vote with.
     pub(crate) fn come_back_as_another(&mut self, now: Timestamp, what: &str) {
         let text = format!(
-            "The state on this node's disk is {what}: was a snapshot or a backup put back? It decides nothing by it, stops \
-             what it runs, and comes back as a new member."
+            "The state on this node's disk is {what}. Was a snapshot or a backup restored? This node is discarding \
+             that state and stopping its resources, and will rejoin as a new member."
         );
         self.fx.events.record_cause(now, Severity::Error, "state-rolled-back", self.cluster.local().clone(), text);
         // What waits in the channels was said under the old identity.
@@ -241,8 +241,9 @@ impl Node {
         if self.cluster.connectivity().wire.has_just_taken(now, resource)
             && self.lease.held_addresses(&self.resources).contains(resource)
         {
-            let text =
-                format!("{resource} is stopped here again: another machine ({hardware}) still uses that address.");
+            let text = format!(
+                "Stopping {resource} again on this node: another machine ({hardware}) still uses that address."
+            );
             self.fx.events.record_cause(now, Severity::Error, "address-withdrawn", resource, text);
             self.fx.out.push(Output::GateShut { resources: vec![resource.clone()] });
             self.end_addresses(now, vec![resource.clone()]);

@@ -298,7 +298,8 @@ impl Node {
         if precedence.proposes(&self.cluster, resources_differ) && !is_first && !leaves_resources_to_dc(&self.cluster) {
             let entry = self.cluster.own_configuration();
             if !self.agreement.submit(&mut self.cluster, vec![entry]) {
-                let text = "There is no quorum now: the new resources are applied when there is.".to_owned();
+                let text =
+                    "The cluster has no quorum, so the new resources will be applied when quorum returns.".to_owned();
                 self.fx.events.note(now, Severity::Warning, "files-wait", "record", text);
             }
         }
@@ -317,8 +318,8 @@ impl Node {
             self.epoch.forget_peer(name);
             self.dc.forget_node(name);
         }
-        let new = after.iter().filter(|name| !before.contains(name)).map(|name| format!("{name} is new"));
-        let gone = before.iter().filter(|name| !after.contains(name)).map(|name| format!("{name} is gone"));
+        let new = after.iter().filter(|name| !before.contains(name)).map(|name| format!("{name} was added"));
+        let gone = before.iter().filter(|name| !after.contains(name)).map(|name| format!("{name} was removed"));
         let changed: Vec<String> = new.chain(gone).collect();
         let text = format!("The list of nodes changed here: {}.", changed.join(", "));
         self.fx.events.note(now, Severity::Info, "list-changed", self.cluster.local().clone(), text);

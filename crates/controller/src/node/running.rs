@@ -216,8 +216,9 @@ impl Node {
             }
             return;
         }
-        let text =
-            format!("This node cannot write its state and votes no more until it can: {peer} continues without it.");
+        let text = format!(
+            "This node cannot write its state and has given up its vote until it can, so {peer} continues without it."
+        );
         self.fx.problem(now, Severity::Warning, "gives-way", peer.as_str(), text);
         // Before it says so (R-PAIR-3).
         self.fencing.give_up_right(&mut self.fx);

@@ -313,13 +313,13 @@ fn with_hands(record: &Record, group: &GroupSpec, state: &str, told: Told) -> St
     let Told { why, says_way_out } = told;
     for id in group.resources.iter().map(|member| &member.id) {
         if let Some(duplicates) = record.overrides.duplicates_of(id, hearth_types::MultipleActive::StopOnly) {
-            return format!("{id} {}; check its data, then `hearth clear {id}`", duplicates.describe());
+            return format!("{id} {}; check its data, then run `hearth clear {id}`", duplicates.describe());
         }
     }
     let lost = group.resources.iter().find_map(|it| record.waits_for_lost(it)).filter(|_| state == "blocked");
     if let Some(node) = lost {
         if record.nodes.get(node).is_some_and(|known| known.watchdog_ms.is_some()) {
-            return format!("{why}; it moves by itself once the watchdog of {node} must have reset it");
+            return format!("{why}; it will move automatically once the watchdog of {node} must have reset it");
         }
         return format!("{why}. If {node} is off, run `hearth node confirm-off {node}`; otherwise start hearthd there");
     }

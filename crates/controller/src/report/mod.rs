@@ -129,10 +129,12 @@ impl View<'_> {
             ));
         }
         if self.lease.is_isolated() {
-            notes.push("No interface of this node has a carrier, so it runs nothing: check its cables.".to_owned());
+            notes.push(
+                "No interface of this node has a link, so the node runs no resources. Check its cables.".to_owned(),
+            );
         }
         notes.extend(self.cluster.connectivity().own_pings().map(|(target, node)| {
-            format!("The ping node {target} is {node} itself: it counts for nothing. Name the router in its place.")
+            format!("The ping node {target} is {node} itself, so it is ignored. Use the router instead.")
         }));
         notes.extend(self.cluster.foreign_address_notes());
         notes.extend(self.cluster.adoption_notes());
@@ -148,9 +150,9 @@ impl View<'_> {
             let Some(claimed) = &peer.last_heartbeat else { continue };
             if claimed.digest.0 != self.cluster.digest().0 {
                 let is_new = self.cluster.record().is_some_and(|record| record.node_order.is_empty());
-                let so = if is_new { ", so this new cluster starts nothing" } else { "" };
+                let so = if is_new { ", so this new cluster will not start anything" } else { "" };
                 notes.push(format!(
-                    "ha.cf on {name} differs from ha.cf here{so}: make them the same, then `hearth reload` on both."
+                    "ha.cf on {name} differs from ha.cf here{so}: make them the same, then run `hearth reload` on both."
                 ));
             }
             if claimed.digest.1 != self.cluster.digest().1 {
@@ -161,9 +163,14 @@ impl View<'_> {
         }
         if crate::admin::review::is_outdated(self.cluster) {
             let remedy = "run `hearth apply` on a node that has the current one";
-            notes.push(format!("haresources here differs from what runs, and is older: {remedy}."));
+            notes.push(format!(
+                "haresources on this node differs from the running configuration, and is older: {remedy}."
+            ));
         } else if self.cluster.ledger().record().is_some_and(|record| record.digest != self.cluster.digest().1) {
-            notes.push("haresources here differs from what runs: `hearth reload` applies it.".to_owned());
+            notes.push(
+                "haresources on this node differs from the running configuration: run `hearth reload` to apply it."
+                    .to_owned(),
+            );
         }
         notes.extend(self.cluster.list_note());
         notes.extend(self.cluster.unlisted_notes(now));

@@ -12,7 +12,7 @@ use hearth_types::{LinkId, NodeName, Timestamp};
 /// What a node is for, where that is not to run something.
 fn part(cluster: &Cluster, name: &NodeName) -> Option<String> {
     let witness = cluster.config().resources.is_witness(name);
-    witness.then(|| "a witness: it votes and runs nothing".to_owned())
+    witness.then(|| "a witness: it votes but runs no resources".to_owned())
 }
 
 fn media_views(cluster: &Cluster) -> Vec<LinkView> {

@@ -141,7 +141,10 @@ impl Wish {
 
     /// Told as an order about `subject`.
     pub(crate) fn told(self, subject: impl ToString, what: &str) -> Wish {
-        Wish { told: Some((Severity::Info, "ordered", subject.to_string(), format!("Ordered: {what}."))), ..self }
+        Wish {
+            told: Some((Severity::Info, "ordered", subject.to_string(), format!("Command accepted: {what}."))),
+            ..self
+        }
     }
 }
 

@@ -54,7 +54,7 @@ fn find_by_id<'a>(record: &'a Record, name: &str) -> Result<Named<'a>, Reply> {
             several => {
                 let several: Vec<&str> = several.iter().map(|it| it.group().id.as_str()).collect();
                 let reason = format!("`{name}` can mean more than one group: {}", several.join(", "));
-                return Err(refused(reason, Some("write more of its name"), false));
+                return Err(refused(reason, Some("give more of its name"), false));
             }
         }
     }

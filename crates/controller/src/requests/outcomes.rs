@@ -114,13 +114,15 @@ pub(crate) fn outcome(
 ) -> Option<Reply> {
     let took_ms = now.since(order.since).as_millis() as u64;
     if let Some(error) = cluster.disk_failed() {
-        let reason =
-            format!("{} cannot write its state ({error}), so it does not know whether that was done", *cluster.local());
+        let reason = format!(
+            "{} cannot write its state ({error}), so it does not know whether the command took effect",
+            *cluster.local()
+        );
         let help = "see `hearth timeline` on another node; free or repair the disk; hearthd then restarts itself";
         return Some(Reply::Failed { reason, help: Some(help.to_owned()) });
     }
     let Some(record) = cluster.ledger().record() else {
-        let reason = "this node was cut off from the cluster before it was done".to_owned();
+        let reason = "this node lost contact with the cluster before the command was complete".to_owned();
         return Some(Reply::Failed { reason, help: Some("see `hearth timeline`".to_owned()) });
     };
     if !is_applied(cluster, &order.request) {
@@ -142,14 +144,14 @@ pub(crate) fn outcome(
     }
     if let Goal::Overridden { change, checked } = &mut order.goal {
         if !order.wait {
-            return Some(Reply::Done { text: format!("Under way: {change}."), took_ms, notes: Vec::new() });
+            return Some(Reply::Done { text: format!("In progress: {change}."), took_ms, notes: Vec::new() });
         }
         let is_new = checked.replace(record.applied) != Some(record.applied);
         return is_new.then(|| override_outcome(cluster, record, change, &order.groups, took_ms, alive))?;
     }
     if !order.wait {
         let names: Vec<&str> = order.groups.iter().map(|group| label(cluster, group)).collect();
-        let text = format!("Under way: {}.", names.join(", "));
+        let text = format!("In progress: {}.", names.join(", "));
         return Some(Reply::Done { text, took_ms, notes: Vec::new() });
     }
     let Pending { groups, request, goal, outcomes, .. } = order;
@@ -171,8 +173,8 @@ fn where_they_run<'a>(met: impl Iterator<Item = (&'a str, &'a NodeName)>) -> Str
     let mut places: BTreeMap<&NodeName, Vec<&str>> = BTreeMap::new();
     met.for_each(|(group, node)| places.entry(node).or_default().push(group));
     let told = places.into_iter().map(|(node, groups)| match &groups[..] {
-        [one] => format!("{one} runs on {node}"),
-        [others @ .., last] => format!("{} and {last} run on {node}", others.join(", ")),
+        [one] => format!("{one} is running on {node}"),
+        [others @ .., last] => format!("{} and {last} are running on {node}", others.join(", ")),
         [] => String::new(),
     });
     told.collect::<Vec<_>>().join("; ")
@@ -191,13 +193,13 @@ fn group_state(record: &Record, group: &GroupId, request: &RequestId, goal: &Goa
             .any(|node| record.states.get(&(it.id.clone(), node.clone())) == Some(&ResourceState::Blocked))
     });
     if let Some(resource) = blocked {
-        return GroupOutcome::Given(format!("{} does not stop", resource.id));
+        return GroupOutcome::Given(format!("{} could not be stopped", resource.id));
     }
     let waits = |it: &hearth_types::ResourceSpec| record.waits_for_lost(it).map(|node| (it.id.clone(), node.clone()));
     if let Some((resource, node)) = spec.resources.iter().find_map(waits) {
         return GroupOutcome::Given(format!(
-            "{resource} may still run on {node}, which is offline. Start {node}; or if it is off: `hearth node confirm-off \
-             {node}`"
+            "{resource} may still be running on {node}, which is offline. Start {node}, or if it is off, run `hearth \
+             node confirm-off {node}`"
         ));
     }
     let members = record.overrides.enabled_members(spec);

@@ -104,7 +104,7 @@ pub(super) fn override_outcome(
         }
         _ => unfinished.or_else(|| down().next()).map(|group| (group, explain(group)))?,
     };
-    Some(Reply::Failed { reason, help: Some(format!("the command stays in force; see `hearth why {}`", group.id)) })
+    Some(Reply::Failed { reason, help: Some(format!("the command remains in effect; see `hearth why {}`", group.id)) })
 }
 
 /// Returns true if a node is still working on a resource.

@@ -385,7 +385,7 @@ impl Resources {
         if let OpOutcome::Failed { message, .. } | OpOutcome::TimedOut { message } = &result.outcome {
             let when = if notice.is_done { "after" } else { "before" };
             let text = format!(
-                "{} was told {when} the {} on {}, and failed: {}. Nothing waits for it.",
+                "The notify action of {} failed {when} the {} on {}: {}. The operation continues.",
                 notice.of,
                 notice.operation,
                 notice.node,

@@ -207,7 +207,10 @@ pub(crate) fn note_executor(fx: &mut Effects, cluster: &Cluster, now: Timestamp,
     let mut text = match &note.resource {
         // The cause says who goes on instead.
         None if note.kind == NoteKind::RightsEnded && cluster.ledger().has_no_epoch() => {
-            format!("{} may serve nothing until it is let in again: addresses are taken away at once", *cluster.local())
+            format!(
+                "{} may run no resources until it has rejoined: removing its addresses immediately",
+                *cluster.local()
+            )
         }
         Some(resource) => format!("{resource}: {}", note.text),
         None => note.text,

@@ -172,7 +172,7 @@ impl Told {
     ) -> Result<(), String> {
         let Asked { of, name, value, delay } = asked;
         if name.is_empty() || name.len().max(value.as_ref().map_or(0, String::len)) > ATTRIBUTE_BYTES {
-            return Err(format!("an attribute has a name, and at most {ATTRIBUTE_BYTES} bytes"));
+            return Err(format!("an attribute needs a name, and may have at most {ATTRIBUTE_BYTES} bytes"));
         }
         let known = cluster.config().cluster.nodes.iter();
         let holder = holder(&of);
@@ -202,7 +202,7 @@ impl Told {
             return Ok(());
         }
         if !waits && self.waiting.len() >= WAITING_MAX {
-            return Err("too many changes wait for a decision of the cluster".to_owned());
+            return Err("too many changes are waiting to be committed by the cluster".to_owned());
         }
         self.put(AttributeChange { of, name, value }, now + delay.min(HELD_MAX));
         Ok(())

@@ -150,7 +150,7 @@ fn who_only_looks_orders_nothing() {
             [Request::Stop, Request::Reload { force: false }, Request::Clear { resource: None }, Request::AlertTest]
         {
             viewer.ask(&order).await;
-            assert!(viewer.refusal().await.contains("order nothing"), "{order:?}");
+            assert!(viewer.refusal().await.contains("read-only access"), "{order:?}");
         }
         viewer.ask(&Request::State).await;
         assert!(viewer.refusal().await.contains("only root"));
@@ -251,7 +251,7 @@ fn nonsense_is_refused_and_the_connection_goes_on() {
         let token = daemon.token().await;
         // A second request before the first answer is told so, and the first is forgotten.
         client.ask(&Request::Status).await;
-        assert_eq!(client.refusal().await, "the request before was not answered yet");
+        assert_eq!(client.refusal().await, "the previous request is still in progress");
         assert!(matches!(daemon.input().await, Input::RequestEnded { token: ended } if ended == token));
     });
 }
@@ -303,7 +303,7 @@ fn those_who_watch_leave_seats_for_those_who_ask() {
         }
         let mut client = daemon.connect().await;
         client.ask(&Request::Watch).await;
-        assert_eq!(client.refusal().await, "48 clients watch already");
+        assert_eq!(client.refusal().await, "48 clients are already watching");
         client.ask(&Request::Standby { which: hearth_control::Which::All, wait: true }).await;
         let token = daemon.token().await;
         daemon.askers.answer(token, done("moved"), false);

@@ -62,7 +62,7 @@ impl Loop {
             }
             Output::VolatileLease { until } => {
                 if let Err(error) = self.core.lease.write(until) {
-                    tracing::warn!("the lease cannot be noted for the next daemon: {error}");
+                    tracing::warn!("cannot save the lease for the next hearthd: {error}");
                 }
             }
             Output::GateShut { resources } => self.core.gate.shut(&resources),
@@ -104,7 +104,7 @@ impl Loop {
         let trouble = match &mut self.core.trigger {
             Some(Ok(trigger)) => trigger.pull(),
             Some(Err(why)) => why.clone(),
-            None => "ha.cf does not ask for it".to_owned(),
+            None => "ha.cf does not enable it".to_owned(),
         };
         self.inputs.push_back(Input::SelfFenceSeen(Err(trouble)));
     }

@@ -78,7 +78,9 @@ pub(crate) fn rotated(keys: &Keys, step: &KeyStep) -> Result<String, String> {
             keys.keys.insert(*number, hearth_config::Key { method, text: secret.as_str().into() });
         }
         KeyStep::Sign(number) => keys.signing = *number,
-        KeyStep::RemoveOthers(number) if keys.signing != *number => return Err(format!("key {number} does not sign")),
+        KeyStep::RemoveOthers(number) if keys.signing != *number => {
+            return Err(format!("key {number} is not the signing key"));
+        }
         KeyStep::RemoveOthers(number) => keys.keys.retain(|known, _| known == number),
     }
     let mut text = format!("auth {}\n", keys.signing);

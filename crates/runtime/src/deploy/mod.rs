@@ -84,7 +84,7 @@ impl Deploy {
         tokio::spawn(async move {
             let result = match serde_json::from_slice(&request) {
                 Ok(operation) => this.run_here(operation).await,
-                Err(_) => Err("hearthd is of another version there".to_owned()),
+                Err(_) => Err("that node runs a different version of hearthd".to_owned()),
             };
             let response = serde_json::to_vec(&result.unwrap_or_else(FileResult::Failed));
             this.0.rpc.respond(responder, response.unwrap_or_default());
@@ -103,7 +103,7 @@ impl Deploy {
     async fn run_on_peer(&self, node: &NodeName, operation: &FileOperation) -> Result<FileResult, String> {
         let request = serde_json::to_vec(operation).map_err(|error| error.to_string())?;
         let response = self.0.rpc.call(node, request).await?;
-        serde_json::from_slice(&response).map_err(|_| "hearthd is of another version there".to_owned())
+        serde_json::from_slice(&response).map_err(|_| "that node runs a different version of hearthd".to_owned())
     }
 
     async fn run_here(&self, operation: FileOperation) -> Result<FileResult, String> {

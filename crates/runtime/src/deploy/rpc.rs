@@ -109,7 +109,7 @@ impl Rpc {
             let Some(response) = self.exchange(peer, id, REQUEST, &request, RESPOND_WITHIN).await else { break };
             return decrypt(&key, RESPONSE, response).ok_or_else(failed);
         }
-        Err("hearthd does not answer there".to_owned())
+        Err("hearthd is not responding there".to_owned())
     }
 
     /// Sends a frame, and returns the body of the frame that answers it.

@@ -78,11 +78,11 @@ impl Directors {
             if let Ok(Some(status)) = child.try_wait()
                 && !status.success()
             {
-                return Err(io::Error::other(format!("its director ended with {status}; the log says why")));
+                return Err(io::Error::other(format!("its director exited with {status}; see the log for the reason")));
             }
             std::thread::sleep(LOOK_AGAIN);
         }
-        Err(io::Error::other("its director does not listen; the log says why"))
+        Err(io::Error::other("its director is not listening; see the log for the reason"))
     }
 
     /// Runs one operation. `caller` is dropped when the operation is cancelled or times out.

@@ -116,9 +116,11 @@ fn pattern(text: &str, server: &VirtualServer) -> Option<Fault> {
         level: Level::Error,
         code: "bad-pattern",
         span,
-        title: format!("this is no regular expression: {why}"),
+        title: format!("invalid regular expression: {why}"),
         label: "every real server would be down".into(),
-        help: "look-around and back-references are not known; write \\ before a letter that stands for itself".into(),
+        help: "look-around and back-references are not supported; write \\ before a special character to match it \
+            literally"
+            .into(),
         fix: None,
     })
 }
@@ -190,15 +192,17 @@ pub fn of_group(group: &GroupSpec, balancer: &Balancer, machine: &dyn Environmen
     let virtuals: BTreeSet<_> = balancer.servers.iter().filter_map(|server| server.service.address()).collect();
     let ips: BTreeSet<_> = virtuals.iter().map(std::net::SocketAddr::ip).collect();
     for ip in ips.iter().filter(|ip| !own.contains(ip) && !machine.is_local_address(**ip)) {
-        told.push(format!("{ip} is in no resource of its line: write {ip} there, or nobody answers"));
+        told.push(format!(
+            "{ip} is not a resource of the same group: add {ip} to that line, or clients will get no response"
+        ));
     }
     told.extend(super::kernel::forwarding_warnings(&balancer.servers));
     let reals = || balancer.servers.iter().flat_map(|server| &server.servers);
     let nat = reals().any(|real| real.method == hearth_director::balance::Method::Nat);
     if nat && own.len() < 2 {
         told.push(
-            "NAT: the real servers send their answers through this machine; the address that is their gateway must move too: \
-             write it into the same line"
+            "NAT: the real servers send their responses through this machine, so their gateway address must move too: \
+             add it to the same line"
                 .into(),
         );
     }

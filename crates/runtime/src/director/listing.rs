@@ -173,7 +173,7 @@ pub fn said(real: &RealView) -> String {
         RealState::Up => format!("up for {since}"),
         RealState::Unchecked => "not checked yet".into(),
         RealState::Down => format!("OUT for {since}{reason}"),
-        RealState::Held => format!("held out for {since}, it went out too often{reason}"),
+        RealState::Held => format!("held out for {since} because it failed too often{reason}"),
         RealState::Drained => "drained".into(),
     }
 }

@@ -44,9 +44,9 @@ pub(crate) fn reload(folders: &Folders) {
     tokio::task::spawn_blocking(move || {
         for (name, answer) in ask_all(&run, &BalanceRequest::Reload) {
             match answer {
-                Ok(BalanceReply::Refused { reason }) => tracing::error!("{name} is not used:\n{reason}"),
+                Ok(BalanceReply::Refused { reason }) => tracing::error!("{name} was not loaded:\n{reason}"),
                 Ok(_) => {}
-                Err(error) => tracing::warn!("{name} is not read again: {error}"),
+                Err(error) => tracing::warn!("{name} was not reloaded: {error}"),
             }
         }
     });

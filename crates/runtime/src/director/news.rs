@@ -90,7 +90,7 @@ async fn attend(
             for (program, recipient) in &receivers {
                 let environment = environment(&surroundings, &file, (name, &text, is_bad), *recipient);
                 if let Err(why) = alert::run(Path::new(program), environment, alerts.timeout).await {
-                    tracing::warn!("the alert `{name}` was not told by {program}: {why}");
+                    tracing::warn!("{program} failed to deliver the alert `{name}`: {why}");
                 }
             }
         }

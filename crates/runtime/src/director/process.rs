@@ -186,7 +186,7 @@ impl Process {
             return self.resume();
         }
         if let Err(error) = self.place.note(Role::Watch) {
-            tracing::warn!("the run folder cannot be written: {error}");
+            tracing::warn!("cannot write to the run directory: {error}");
         }
         match Ipvs::open() {
             Ok(ipvs) => self.ipvs = Some(ipvs),
@@ -219,7 +219,7 @@ impl Process {
         let errors = found.errors();
         let Some(balancer) = found.balancer else {
             let why = errors.join("\n");
-            tracing::error!("{} is not used:\n{why}", self.name);
+            tracing::error!("{} was not loaded:\n{why}", self.name);
             if is_first {
                 self.unread = Some(why.clone());
             }
@@ -245,7 +245,7 @@ impl Process {
         let found = self.read_files().await;
         let result = self.take(found, false);
         if let Ok(text) = &result {
-            tracing::info!("read again: {text}");
+            tracing::info!("reloaded: {text}");
             self.resume();
         }
         result
@@ -315,7 +315,7 @@ impl Process {
     fn run_daemons(&mut self) {
         let Some((ipvs, sync)) = self.ipvs.as_ref().zip(self.sync.as_ref()) else { return };
         if let Err(error) = kernel::run_daemons(ipvs, &self.folders.run, sync) {
-            self.warn(format!("connections end at a takeover: no sync daemon on {}: {error}", sync.interface));
+            self.warn(format!("a takeover will drop connections: no sync daemon on {}: {error}", sync.interface));
         }
     }
 
@@ -360,7 +360,7 @@ impl Process {
         if present.is_empty() && !self.seen.is_empty() {
             let since = *self.away_since.get_or_insert(now);
             if self.director.role() == Role::Own && now.since(since) >= GONE {
-                tracing::warn!("{}: its addresses have left this machine; the table is emptied", self.name);
+                tracing::warn!("{}: its addresses have left this machine; emptying the IPVS table", self.name);
                 self.input(Input::Role(Role::Watch));
             }
             return;
@@ -398,7 +398,7 @@ impl Process {
     fn heard(&mut self, server: SocketAddr, agent: Agent, load: Result<Load, String>) {
         self.asked.remove(&(server, agent.clone()));
         if let Err(why) = &load {
-            self.warn(format!("the agent of {server} does not say its load, so its whole weight counts: {why}"));
+            self.warn(format!("the agent of {server} does not report its load, so its full weight is used: {why}"));
         }
         self.input(Input::Loaded(server, agent, load.ok()));
     }

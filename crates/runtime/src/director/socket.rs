@@ -59,7 +59,7 @@ async fn answer(stream: UnixStream, asked: mpsc::Sender<Asked>) {
             let Ok(reply) = answer.await else { return };
             reply
         }
-        _ => BalanceReply::Refused { reason: "this is no request".into() },
+        _ => BalanceReply::Refused { reason: "invalid request".into() },
     };
     if let Ok(text) = serde_json::to_string(&reply) {
         let _ = writer.write_all((text + "\n").as_bytes()).await;

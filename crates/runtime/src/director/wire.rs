@@ -25,7 +25,7 @@ impl Wire {
         // Nobody waits any more where the process ends.
         let asker = Asker::telling(|| {}, move |event| drop(said.send((clock::now(), event))));
         if let Err(error) = &asker {
-            tracing::warn!("that a host is silent is known by checks alone, for nobody can be asked by ARP: {error}");
+            tracing::warn!("cannot send ARP probes, so only health checks will detect a dead host: {error}");
         }
         let asker = asker.ok().inspect(|asker| asker.set_period(ROUND));
         Wire { asker, questions: Vec::new(), hosts: Hosts::default() }

@@ -35,7 +35,7 @@ pub(super) fn parameters(sources: &Sources, config: &Config) -> Vec<Complaint> {
             span,
             title: format!("{}: {why}", spec.agent),
             label: String::new(),
-            help: Some(format!("what it knows: OCF_ROOT=/usr/lib/ocf {} meta-data", path.display())),
+            help: Some(format!("to list its parameters, run: OCF_ROOT=/usr/lib/ocf {} meta-data", path.display())),
             fix: None,
         }));
     }

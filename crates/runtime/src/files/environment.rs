@@ -143,9 +143,9 @@ impl Environment for System {
     fn not_a_program(&self, path: &str) -> Option<String> {
         match std::fs::metadata(path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Some("does not exist".to_owned()),
-            Err(error) => Some(format!("cannot be looked at: {error}")),
-            Ok(facts) if !facts.is_file() => Some("is no file".to_owned()),
-            Ok(facts) if facts.permissions().mode() & 0o111 == 0 => Some("may not be executed".to_owned()),
+            Err(error) => Some(format!("cannot be accessed: {error}")),
+            Ok(facts) if !facts.is_file() => Some("is not a file".to_owned()),
+            Ok(facts) if facts.permissions().mode() & 0o111 == 0 => Some("is not executable".to_owned()),
             Ok(_) => None,
         }
     }

@@ -77,7 +77,7 @@ pub fn read_text(path: &Path) -> io::Result<Option<String>> {
 fn kind_of(facts: &Metadata) -> &'static str {
     let kind = facts.file_type();
     match () {
-        () if kind.is_dir() => "this is a folder",
+        () if kind.is_dir() => "this is a directory",
         () if kind.is_fifo() => "this is a named pipe",
         () if kind.is_socket() => "this is a socket",
         () => "this is a device",

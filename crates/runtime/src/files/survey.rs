@@ -71,24 +71,24 @@ impl Machine {
                 let off = services_of(&resource.agent).into_iter().find_map(|name| self.at_boot(name))?;
                 let title = match self.root.join(GENERATOR).exists() {
                     true => {
-                        format!("`{}` is enabled at boot as well: hearth-generator holds it back there", resource.agent)
-                    }
-                    false => {
                         format!(
-                            "`{}` IS STARTED AT BOOT AS WELL: it would run on every machine at once",
+                            "`{}` is also enabled at boot, but hearth-generator prevents that start",
                             resource.agent
                         )
                     }
+                    false => {
+                        format!("`{}` is also started at boot, so it would run on every node at once", resource.agent)
+                    }
                 };
                 let (file, span) = hearth_config::place_of(sources, resource);
-                let help = format!("only the cluster may start it; on every machine: {off}");
+                let help = format!("only the cluster may start it; on every node, run: {off}");
                 Some(warning("starts-at-boot", file, span, title, help))
             })
             .collect();
         if let Some(off) = self.at_boot("heartbeat") {
-            let title =
-                "the old Heartbeat is started at boot: it takes the port, and starts the same resources".to_owned();
-            found.push(warning("heartbeat-at-boot", FileKind::HaCf, None, title, format!("on every machine: {off}")));
+            let title = "the old Heartbeat is started at boot: it would use the same port and start the same resources"
+                .to_owned();
+            found.push(warning("heartbeat-at-boot", FileKind::HaCf, None, title, format!("on every node, run: {off}")));
         }
         found
     }
@@ -114,8 +114,8 @@ impl Machine {
             _ => None,
         });
         let complaint = |(resource, directory): (&ResourceSpec, &String)| {
-            let title = format!("/etc/fstab MOUNTS {directory} AT BOOT, whoever has its group");
-            let help = "write `noauto` among its options there, on every machine".to_owned();
+            let title = format!("/etc/fstab mounts {directory} at boot, even if another node owns its group");
+            let help = "add `noauto` to its options in /etc/fstab on every node".to_owned();
             let (file, span) = hearth_config::place_of(sources, resource);
             warning("mounted-at-boot", file, span, title, help)
         };
@@ -137,9 +137,11 @@ impl Machine {
         }
         let targets = config.cluster.ping_targets.iter().filter_map(|target| {
             let node = target.addresses.iter().find_map(|address| members.get(address))?;
-            let title =
-                format!("the ping node `{}` is {node}: it is silent just when that machine is down", target.name);
-            let help = "name what lies beyond both machines instead, such as the router".to_owned();
+            let title = format!(
+                "the ping node `{}` is {node}, so it stops answering exactly when that node is down",
+                target.name
+            );
+            let help = "use a host outside the cluster instead, such as the router".to_owned();
             Some(warning("own-ping", FileKind::HaCf, None, title, help))
         });
         targets.collect()
@@ -164,10 +166,8 @@ impl Machine {
             }
         }
         let complaint = |(port, owner): (u16, String)| {
-            let title = format!("UDP PORT {port} IS TAKEN by {owner}: hearthd could not hear the other machines");
-            let help =
-                "end that program and keep it from starting at boot, or write another `udpport` on every machine"
-                    .to_owned();
+            let title = format!("UDP port {port} is in use by {owner}, so hearthd could not receive heartbeats");
+            let help = "stop that program and disable it at boot, or set another `udpport` on every node".to_owned();
             warning("port-taken", FileKind::HaCf, None, title, help)
         };
         found.into_iter().map(complaint).collect()

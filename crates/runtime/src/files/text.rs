@@ -79,7 +79,7 @@ pub fn letters(bytes: &[u8]) -> Result<String, String> {
     };
     let text = plain(text);
     if text.contains('\0') {
-        return Err("no text: it holds NUL bytes, as a program, an archive or a damaged file does".into());
+        return Err("not a text file: it contains NUL bytes, like a program, an archive or a damaged file".into());
     }
     Ok(text)
 }
@@ -96,13 +96,13 @@ pub(crate) fn text(bytes: &[u8]) -> Result<String, String> {
     let lines = text.lines().count();
     if lines > LINES_MAX {
         return Err(format!(
-            "{lines} lines long, and {LINES_MAX} are the most: was a log, or another file, written into it?"
+            "{lines} lines long, but the limit is {LINES_MAX}: was a log, or another file, written into it?"
         ));
     }
     let long = |line: &str| line.len() > WORD_MAX && line.split_whitespace().any(|word| word.len() > WORD_MAX);
     match text.lines().position(long) {
         Some(line) => {
-            Err(format!("no text that a person wrote: line {} has a word of more than {WORD_MAX} bytes", line + 1))
+            Err(format!("not a configuration file: line {} has a word of more than {WORD_MAX} bytes", line + 1))
         }
         None => Ok(text),
     }
@@ -112,15 +112,15 @@ pub(crate) fn text(bytes: &[u8]) -> Result<String, String> {
 fn another_kind(text: &str) -> Option<String> {
     let begins = |with: &str| text.trim_start().get(..with.len()).is_some_and(|begin| begin.eq_ignore_ascii_case(with));
     if begins("<!doctype html") || begins("<html") {
-        return Some("a web page: copy the lines that are meant out of it".into());
+        return Some("a web page: copy only the configuration lines from it".into());
     }
     if begins("{\\rtf") {
-        return Some("a document of a word processor: save it as plain text".into());
+        return Some("a word processor document: save it as plain text".into());
     }
     let at = text.lines().position(|line| line.starts_with("<<<<<<< "))?;
     text.lines().skip(at).any(|line| line.starts_with(">>>>>>> ")).then(|| {
         format!(
-            "an unfinished merge: two versions begin in line {}. Keep one, and take out the marks around them",
+            "an unfinished merge: a conflict begins in line {}. Keep one version, and remove the conflict markers",
             at + 1
         )
     })
@@ -281,7 +281,7 @@ mod tests {
             (&b"\xff\xfe\0\0w\0\0\0"[..], "UTF-32"),
             (
                 &b"# all\n<<<<<<< HEAD\nnode a\n=======\nnode b\n>>>>>>> theirs\n"[..],
-                "merge: two versions begin in line 2",
+                "merge: a conflict begins in line 2",
             ),
             (&b"\n<!DOCTYPE html>\n<pre>node a</pre>\n"[..], "a web page"),
             (&b"{\\rtf1\\ansi node a\\par}"[..], "a word processor"),

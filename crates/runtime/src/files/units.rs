@@ -70,26 +70,27 @@ impl Machine {
                 Some(other) if (&other.agent, &other.args) == (agent, &resource.args) => continue,
                 Some(other) => tell(
                     "same-unit",
-                    format!("`{agent}` IS THE SAME UNIT AS `{}`: who stops one stops both", other.agent),
-                    format!("name {unit} once"),
+                    format!("`{agent}` is the same unit as `{}`, so stopping one stops both", other.agent),
+                    format!("list {unit} only once"),
                 ),
                 None => {}
             }
             if self.is_masked(name) {
                 tell(
                     "masked-unit",
-                    format!("`{agent}` IS MASKED: systemd will not start it here for the cluster either"),
+                    format!("`{agent}` is masked, so the cluster cannot start it on this node either"),
                     format!("systemctl unmask {unit}; to keep it from starting at boot `disable` is enough"),
                 );
             }
             let arguments: Vec<&str> = resource.own_args().map(String::as_str).collect();
             if !by_script && !arguments.is_empty() {
-                let title = format!("{unit} is told nothing: `{}` has no effect", arguments.join("::"));
-                tell("unit-argument", title, "a unit has its settings in files of its own".to_owned());
+                let title = format!("{unit} takes no arguments, so `{}` has no effect", arguments.join("::"));
+                tell("unit-argument", title, "configure the unit in its own files".to_owned());
             }
             if !by_script && self.ends_at_once(&unit) {
-                let title = format!("{unit} ends when it has done its work, which the cluster takes for a failure");
-                tell("oneshot-unit", title, format!("RemainAfterExit=yes below [Service]: systemctl edit {unit}"));
+                let title =
+                    format!("{unit} becomes inactive when it has done its work, which the cluster treats as a failure");
+                tell("oneshot-unit", title, format!("set RemainAfterExit=yes in [Service]: systemctl edit {unit}"));
             }
         }
         found

@@ -173,7 +173,8 @@ impl Gatekeeper {
         let left = !wanted && Gate::is_left();
         if left {
             tracing::warn!(
-                "the gate of an earlier daemon stands: it is used until hearthd stops, though the files ask for none"
+                "an earlier hearthd left its address gate in place; it is used until hearthd stops, although the \
+                 configuration disables it"
             );
         }
         let mut keeper = Gatekeeper::new(None, agent, clock::now);
@@ -201,7 +202,7 @@ impl Gatekeeper {
     /// answer.
     pub(crate) fn close(self) {
         if let Some(Err(error)) = self.gate.map(Gate::close) {
-            tracing::warn!("the gate is left standing, `nft list tables` shows it: {error}");
+            tracing::warn!("cannot remove the address gate (see `nft list tables`): {error}");
         }
     }
 }
@@ -326,7 +327,7 @@ impl<D: Door, A: Addresses> Gatekeeper<D, A> {
         match guarded {
             Ok(_) if !self.ungated.is_empty() => {
                 let ips: Vec<String> = self.ungated.iter().map(IpAddr::to_string).collect();
-                vec![missing(format!("it leaves {} alone, on lo as on a real server", ips.join(", ")))]
+                vec![missing(format!("it does not cover {}, configured on lo as on a real server", ips.join(", ")))]
             }
             Ok(notes) => {
                 let trouble = (!notes.is_empty()).then(|| notes.join("; "));
@@ -412,7 +413,7 @@ impl<D: Door, A: Addresses> Gatekeeper<D, A> {
             return;
         }
         if let Some(Err(error)) = self.gate.as_mut().map(|gate| gate.shut(&ips)) {
-            tracing::error!("addresses cannot be shut and are only taken away: {error}");
+            tracing::error!("cannot close the address gate, so the addresses are only being removed: {error}");
         }
         for error in self.agent.withdraw(&ips) {
             tracing::error!("{error}");

@@ -94,7 +94,7 @@ impl Board {
         let looked_at = Timestamp(self.shared.looked_at.load(Ordering::Relaxed));
         let patience = Duration::from_nanos(self.shared.keepalive.load(Ordering::Relaxed) * SILENCE);
         let hangs = now.since(looked_at) > patience;
-        self.trouble.clone().or_else(|| hangs.then(|| format!("{} does not answer", self.device)))
+        self.trouble.clone().or_else(|| hangs.then(|| format!("{} is not responding", self.device)))
     }
 
     pub(super) fn send(&mut self, now: Timestamp, packet: &[u8], topic: Option<u64>) -> Result<(), Failure> {
@@ -247,7 +247,7 @@ mod tests {
             assert!(board.send(now, &[1; 300], None).is_ok());
         }
         let later = now + keepalive * 4;
-        assert_eq!(board.trouble(later).as_deref(), Some("/dev/shared does not answer"));
+        assert_eq!(board.trouble(later).as_deref(), Some("/dev/shared is not responding"));
         assert!(matches!(board.send(later, &[1; 300], None), Err(Failure::Passing(_))));
     }
 }

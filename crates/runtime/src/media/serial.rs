@@ -27,7 +27,7 @@ pub(super) struct Line {
 impl Line {
     pub(super) fn open(device: &str, baud: u32) -> Result<Line, String> {
         let failed = |error: io::Error| format!("{device} cannot be used: {error}");
-        let rate = rate(baud).ok_or_else(|| format!("{device}: {baud} is not a speed of serial lines"))?;
+        let rate = rate(baud).ok_or_else(|| format!("{device}: {baud} is not a supported baud rate"))?;
         let flags = libc::O_NOCTTY | libc::O_NONBLOCK;
         let file = OpenOptions::new().read(true).write(true).custom_flags(flags).open(device).map_err(failed)?;
         let raw = || -> nix::Result<()> {

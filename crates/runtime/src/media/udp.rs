@@ -53,7 +53,9 @@ impl Udp {
         let index = if_nametoindex(interface).map_err(|_| format!("there is no interface {interface}"))?;
         let failed = |error: io::Error| {
             let way = match error.kind() {
-                io::ErrorKind::AddrInUse => "; `ss -lnup` shows what uses it: stop that, it may be an old heartbeat",
+                io::ErrorKind::AddrInUse => {
+                    "; `ss -lnup` shows which program uses it: stop that program, which may be the old Heartbeat"
+                }
                 _ => "",
             };
             format!("port {port} on {interface} cannot be used: {error}{way}")

@@ -70,7 +70,7 @@ fn tell(told: &Mutex<BTreeSet<ResourceId>>, missing: BTreeSet<ResourceId>, post:
         post.input(Input::AddressHome { resource, interface: None });
     }
     for resource in told.difference(&missing).cloned() {
-        tracing::info!("the script of {resource} is there");
+        tracing::info!("the script of {resource} is now installed");
         post.input(Input::AddressHome { resource, interface: Some(String::new()) });
     }
     *told = missing;

@@ -34,16 +34,14 @@ pub(crate) fn folder(run: &Path) -> Option<PathBuf> {
     let own = std::env::current_exe().ok().and_then(|path| Some(path.parent()?.to_owned()));
     let places = own.into_iter().chain(PLACES.map(PathBuf::from));
     let Some(hearth) = places.map(|folder| folder.join("hearth")).find(|path| path.is_file()) else {
-        tracing::warn!(
-            "agents cannot speak with the cluster: there is no program `hearth` beside hearthd or in /usr/bin"
-        );
+        tracing::warn!("agents cannot query the cluster: there is no program `hearth` beside hearthd or in /usr/bin");
         return None;
     };
     let folder = run.join("sbin");
     match link(&folder, &hearth) {
         Ok(()) => Some(folder),
         Err(error) => {
-            tracing::warn!("agents cannot speak with the cluster: {}: {error}", folder.display());
+            tracing::warn!("agents cannot query the cluster: {}: {error}", folder.display());
             None
         }
     }

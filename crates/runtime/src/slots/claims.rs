@@ -33,7 +33,7 @@ impl Claims {
             match begin(self.local.clone(), order.clone(), self.post.clone()) {
                 Ok(orders) => self.orders = Some(orders),
                 Err(error) => {
-                    let trouble = format!("no thread can be started for it ({error})");
+                    let trouble = format!("cannot start a thread for it ({error})");
                     return self.post.input(Input::TiebreakerSeen(Err(trouble)));
                 }
             }

@@ -83,7 +83,7 @@ impl Slots {
             match begin(&order.device, self.local.clone(), self.post.clone()) {
                 Ok((jobs, over)) => self.running = Some((order.device.clone(), jobs, over)),
                 Err(error) => {
-                    let trouble = format!("no thread can be started for it ({error})");
+                    let trouble = format!("cannot start a thread for it ({error})");
                     return self.post.input(Input::SlotSeen(Err(trouble)));
                 }
             }
@@ -113,7 +113,7 @@ impl Slots {
                 tokio::time::sleep(left).await;
             }
             if !first.swap(true, Ordering::Relaxed) {
-                let result = Err("the disk does not answer".to_owned());
+                let result = Err("the disk is not responding".to_owned());
                 post.input(Input::FenceFinished { id, result, took: began.elapsed() });
             }
         });
@@ -246,7 +246,7 @@ impl Looker {
                 Some(Err(_)) if !late => {}
                 Some(result) => self.say(id, result),
                 None if late => {
-                    let why = self.keeper.give_up(id).unwrap_or_else(|| "it was not done in time".to_owned());
+                    let why = self.keeper.give_up(id).unwrap_or_else(|| "the operation timed out".to_owned());
                     self.say(id, Err(why));
                 }
                 None => {}
@@ -275,8 +275,8 @@ pub fn init(path: &Path, owners: &[NodeName], anyway: bool) -> Result<(), String
         .map_err(|why| format!("{why}; {} KiB are needed", hearth_slots::area(slots) / 1024))?;
     if !anyway && area.iter().any(|byte| *byte != 0) {
         let what = match hearth_slots::Header::decode(&area) {
-            Ok(_) => "it holds slots of hearth already; `hearth disk show` shows them",
-            Err(_) => "it holds something else, in its first bytes",
+            Ok(_) => "it already contains Hearth slots; `hearth disk show` lists them",
+            Err(_) => "its first bytes contain other data",
         };
         return Err(what.to_owned());
     }
@@ -313,9 +313,9 @@ pub fn show(path: &Path) -> Result<Vec<String>, String> {
         };
         let Some(owner) = &heart.owner else { continue };
         let looked = match heart.boot {
-            boot if boot == [0; 16] => "has never looked".to_owned(),
+            boot if boot == [0; 16] => "has never read its slot".to_owned(),
             _ => format!(
-                "looked {:.1} s ago by its clock and ours, bears {:?} without a look, {}",
+                "read its slot {:.1} s ago (if the clocks agree), tolerates {:?} without a read, {}",
                 now.saturating_sub(heart.wall_ms) as f64 / 1000.0,
                 heart.stated.patience,
                 heart.guard_in_words()
@@ -323,10 +323,10 @@ pub fn show(path: &Path) -> Result<Vec<String>, String> {
         };
         let mail = match &slot.pill {
             Ok(pill) if pill.number == 0 => String::new(),
-            Ok(pill) if pill.number == heart.taken => "; an old pill".to_owned(),
+            Ok(pill) if pill.number == heart.taken => "; an old poison pill".to_owned(),
             Ok(pill) => {
                 let by = pill.by.as_ref().map_or("somebody", NodeName::as_str);
-                format!("; A PILL of {by}, {:.1} s old", now.saturating_sub(pill.wall_ms) as f64 / 1000.0)
+                format!("; POISON PILL from {by}, {:.1} s old", now.saturating_sub(pill.wall_ms) as f64 / 1000.0)
             }
             Err(damage) => format!("; its mailbox: {damage}"),
         };
@@ -336,9 +336,9 @@ pub fn show(path: &Path) -> Result<Vec<String>, String> {
                 let age = now.saturating_sub(claim.wall_ms) as f64 / 1000.0;
                 let vote =
                     claim.favour.as_ref().map_or("for nobody".to_owned(), |favour| format!("for {}", favour.node));
-                format!("; wrote its claim {age:.1} s ago: term {}, {vote}", claim.term)
+                format!("; wrote its disk lock record {age:.1} s ago: term {}, {vote}", claim.term)
             }
-            Err(damage) => format!("; its claim: {damage}"),
+            Err(damage) => format!("; its disk lock record: {damage}"),
         };
         let board = match &slot.board {
             Ok(board) => format!("; sent heartbeats {:.1} s ago", now.saturating_sub(board.wall_ms) as f64 / 1000.0),

@@ -35,7 +35,7 @@ pub(super) fn watch(folder: PathBuf) {
     };
     let started = std::thread::Builder::new().name("disk-watch".into()).stack_size(crate::sys::STACK).spawn(wait);
     if let Err(error) = started {
-        tracing::error!("the disk is not watched ({error}): restart hearthd when there is room");
+        tracing::error!("cannot monitor the state disk ({error}): restart hearthd when the disk has free space");
     }
 }
 
@@ -56,7 +56,9 @@ fn has_room(folder: &Path) -> bool {
 /// Replaces this process by the same program: what a run that lost a write believes is not what is on its disk (R-LEDGER-3).
 /// Services go on as when a daemon is killed and started again at once (R-LEAVE-2). Returns only if that cannot be done.
 fn begin() {
-    tracing::warn!("the state can be written again: hearthd starts anew by what is on the disk, and services go on");
+    tracing::warn!(
+        "the state can be written again: hearthd is restarting from the saved state, and services keep running"
+    );
     let mut arguments = std::env::args_os();
     // By its path, so that the process keeps its name; a program that was replaced meanwhile has none any more.
     let program = std::env::current_exe().ok().filter(|path| path.exists());
@@ -70,7 +72,7 @@ fn begin() {
     if blocked.is_ok() {
         let _ = SigSet::all().thread_unblock();
     }
-    tracing::error!("hearthd cannot start itself anew ({error}): restart it by hand");
+    tracing::error!("hearthd cannot restart itself ({error}): restart it by hand");
 }
 
 #[cfg(test)]

@@ -37,8 +37,9 @@ impl Hardware for Device {
         let path = Path::new(&wanted.device);
         let folder = self.folder(path)?;
         // To open it is to arm it: this is asked before (R-LEASE-7).
-        let nowayout = read(&folder.join("nowayout"))
-            .ok_or_else(|| format!("{} is no watchdog, or its driver tells nothing of it in sysfs", path.display()))?;
+        let nowayout = read(&folder.join("nowayout")).ok_or_else(|| {
+            format!("{} is not a watchdog, or its driver does not describe it in sysfs", path.display())
+        })?;
         if nowayout != "0" {
             return Err("it could never be closed again (nowayout), and would reset this machine after every stop of \
                         hearthd; load its driver with nowayout=0"
@@ -46,7 +47,9 @@ impl Hardware for Device {
         }
         let opened = File::options().write(true).custom_flags(libc::O_CLOEXEC).open(path);
         let mut file = opened.map_err(|error| match error.raw_os_error() {
-            Some(libc::EBUSY) => "another program has it (RuntimeWatchdogSec of systemd, sbd, watchdogd)".to_owned(),
+            Some(libc::EBUSY) => {
+                "another program is using it (RuntimeWatchdogSec of systemd, sbd, watchdogd)".to_owned()
+            }
             _ => format!("it cannot be opened: {error}"),
         })?;
         match set_up(&file, wanted.timeout, &folder) {
@@ -82,14 +85,14 @@ impl Device {
     fn folder(&self, path: &Path) -> Result<PathBuf, String> {
         let found = stat(path).map_err(|error| format!("{} cannot be found: {error}", path.display()))?;
         if SFlag::from_bits_truncate(found.st_mode) & SFlag::S_IFMT != SFlag::S_IFCHR {
-            return Err(format!("{} is no device", path.display()));
+            return Err(format!("{} is not a device", path.display()));
         }
         let number = (major(found.st_rdev), minor(found.st_rdev));
         let name = if number == MISC {
             "watchdog0".to_owned()
         } else {
             let link = self.sysfs.join(format!("dev/char/{}:{}", number.0, number.1));
-            let folder = std::fs::canonicalize(link).map_err(|error| format!("sysfs does not know it: {error}"))?;
+            let folder = std::fs::canonicalize(link).map_err(|error| format!("it is not listed in sysfs: {error}"))?;
             folder.file_name().unwrap_or_default().to_string_lossy().into_owned()
         };
         Ok(self.sysfs.join("class/watchdog").join(name))
@@ -99,13 +102,15 @@ impl Device {
 /// What it is asked for, and what it says then: that counts.
 fn set_up(file: &File, wanted: Duration, folder: &Path) -> Result<Watchdog, String> {
     let (options, identity) =
-        sys::watchdog_support(file).map_err(|error| format!("it does not answer as a watchdog: {error}"))?;
+        sys::watchdog_support(file).map_err(|error| format!("it does not respond as a watchdog: {error}"))?;
     if options & MAGIC_CLOSE == 0 {
-        return Err("its driver knows no orderly close, so a killed hearthd would end it; use another driver".into());
+        return Err(
+            "its driver does not support magic close, so killing hearthd would disarm it; use another driver".into()
+        );
     }
     if options & SET_TIMEOUT != 0 {
         sys::watchdog_set_timeout(file, wanted.as_secs() as i32)
-            .map_err(|error| format!("it does not take a timeout of {wanted:?}: {error}"))?;
+            .map_err(|error| format!("it does not accept a timeout of {wanted:?}: {error}"))?;
     }
     let timeout = sys::watchdog_timeout(file).map_err(|error| format!("its timeout cannot be read: {error}"))?;
     let before = if options & PRETIMEOUT != 0 { read(&folder.join("pretimeout")) } else { None };
@@ -113,7 +118,7 @@ fn set_up(file: &File, wanted: Duration, folder: &Path) -> Result<Watchdog, Stri
     let before = before.and_then(|text| text.parse::<i32>().ok()).unwrap_or(0);
     let seconds = u32::try_from(timeout - before).ok().filter(|seconds| *seconds >= 2);
     let seconds = seconds.ok_or_else(|| {
-        format!("it has {timeout} s, {before} s of them pretimeout: too short for a daemon to be started anew in")
+        format!("its timeout is {timeout} s, of which {before} s are pretimeout: too short for hearthd to restart")
     })?;
     let name = read(&folder.join("identity")).unwrap_or(identity);
     Ok(Watchdog {
@@ -157,8 +162,8 @@ mod tests {
     #[test]
     fn what_is_no_watchdog_is_not_opened_or_said_to_be_none() {
         assert!(arm("/dev/none", Path::new("/sys")).contains("cannot be found"));
-        assert!(arm("/proc/version", Path::new("/sys")).contains("is no device"));
-        assert!(arm("/dev/null", Path::new("/sys")).contains("is no watchdog"));
-        assert!(arm("/dev/null", sysfs("0\n").path()).contains("does not answer as a watchdog"));
+        assert!(arm("/proc/version", Path::new("/sys")).contains("is not a device"));
+        assert!(arm("/dev/null", Path::new("/sys")).contains("is not a watchdog"));
+        assert!(arm("/dev/null", sysfs("0\n").path()).contains("does not respond as a watchdog"));
     }
 }

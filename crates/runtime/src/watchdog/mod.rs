@@ -58,7 +58,7 @@ impl WatchdogThread {
             match begin(self.post.clone(), self.realtime) {
                 Ok(running) => self.running = Some(running),
                 Err(error) => {
-                    let trouble = format!("no thread can be started for it ({error})");
+                    let trouble = format!("cannot start a thread for it ({error})");
                     return self.post.input(Input::WatchdogSeen(Err(trouble)));
                 }
             }
@@ -126,7 +126,7 @@ impl<H: Hardware, T: FnMut(Result<Watchdog, String>)> Keeper<H, T> {
                 if std::mem::take(&mut self.armed)
                     && let Err(trouble) = self.hardware.close()
                 {
-                    tracing::error!("the watchdog cannot be closed and resets this machine: {trouble}");
+                    tracing::error!("the watchdog cannot be closed and will reset this machine: {trouble}");
                 }
             }
         }
@@ -143,7 +143,7 @@ impl<H: Hardware, T: FnMut(Result<Watchdog, String>)> Keeper<H, T> {
                 self.armed = false;
                 self.retry_at = now + RETRY;
                 self.hardware.abandon();
-                (self.tell)(Err(format!("it cannot be petted: {error}")));
+                (self.tell)(Err(format!("it cannot be pinged: {error}")));
             }
         } else if now >= self.retry_at {
             self.retry_at = now + RETRY;

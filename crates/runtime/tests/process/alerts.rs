@@ -57,7 +57,7 @@ pub fn told_in_full() {
         let found = lines.iter().find_map(|line| line.strip_prefix(&format!("{name}=")));
         found.unwrap_or_else(|| panic!("{name} is not among {lines:#?}")).to_owned()
     };
-    assert!(value("HEARTH_alert_text").contains("beta is lost"));
+    assert!(value("HEARTH_alert_text").contains("beta is down"));
     assert!(!value("CRM_alert_version").is_empty());
     let epoch: u64 = value("CRM_alert_timestamp_epoch").parse().unwrap();
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs();
@@ -75,7 +75,7 @@ pub fn told_in_full() {
     assert_eq!(fields[5 - 3], stat.split_whitespace().nth(1).unwrap(), "it leads no process group of its own");
     // A trial says what each answered.
     match machine.ask(&Request::AlertTest) {
-        Some(Reply::Done { text, .. }) => assert!(text.contains("it said: noted test"), "{text}"),
+        Some(Reply::Done { text, .. }) => assert!(text.contains("output: noted test"), "{text}"),
         other => panic!("{other:?}"),
     }
     assert!(told(&machine, "test").iter().any(|line| line == "CRM_alert_desc=test"));

@@ -20,8 +20,8 @@ pub fn foreign_user() {
     let Ok(Reply::Refused { reason, help, .. }) = serde_json::from_slice(&output.stdout) else {
         panic!("{output:?}");
     };
-    assert_eq!(reason, "this user may not ask the daemon");
-    assert_eq!(help.as_deref(), Some("ask as root or as a member of group haclient"));
+    assert_eq!(reason, "this user is not allowed to query the daemon");
+    assert_eq!(help.as_deref(), Some("run the command as root or as a member of group haclient"));
     // A crowd of them keeps nobody else out.
     let mut crowd: Vec<_> = (0..20).map(|_| asks.stdout(std::process::Stdio::null()).spawn().unwrap()).collect();
     assert!(machine.status().is_some());
@@ -149,7 +149,7 @@ pub fn reload_of_what_surrounds() {
             Some(Reply::Done { text, .. }) => assert!(text.contains("realtime"), "{text}"),
             // A machine that does not allow it says so, and the daemon stays as it is.
             Some(Reply::Refused { reason, .. }) if wanted.0 == 2 => {
-                assert!(reason.contains("write `realtime no`"), "{reason}");
+                assert!(reason.contains("set `realtime no`"), "{reason}");
                 assert_eq!(policy(&machine).0, 0);
                 break;
             }
@@ -206,23 +206,23 @@ pub fn reload_of_media_and_gate() {
     // The cable is not in yet.
     let moved = HA_CF.replace("bcast eth0", "bcast eth1");
     machine.write("ha.cf", &moved);
-    wait("its carrier is known", || machine.log().contains("eth1 has no carrier").then_some(()));
-    assert!(refused(&machine).contains("no interface of the new media has a carrier"));
+    wait("its carrier is known", || machine.log().contains("No link on eth1").then_some(()));
+    assert!(refused(&machine).contains("none of the new heartbeat interfaces has a link"));
     let both = HA_CF.replace("bcast eth0", "bcast eth0 eth1");
     machine.write("ha.cf", &both);
     let text = taken_over(&machine);
-    assert!(text.contains("bcast eth1 (port 694) is new") && !text.contains("gone"), "{text}");
+    assert!(text.contains("bcast eth1 (port 694) was added") && !text.contains("removed"), "{text}");
     machine.run("ip link set far1 up");
     wait("heartbeats go out on eth1 too", || (machine.sent_on("eth1") > 20).then_some(()));
     machine.write("ha.cf", &moved);
-    wait("its carrier is known", || machine.log().contains("eth1 has carrier").then_some(()));
+    wait("its carrier is known", || machine.log().contains("eth1 has a link").then_some(()));
     let text = taken_over(&machine);
-    assert!(text.contains("bcast eth0 (port 694) is gone"), "{text}");
+    assert!(text.contains("bcast eth0 (port 694) was removed"), "{text}");
     let (before, other) = (machine.sent_on("eth1"), machine.sent_on("eth0"));
     wait("heartbeats go on on eth1", || (machine.sent_on("eth1") > before + 20).then_some(()));
     assert!(machine.sent_on("eth0") <= other + 10, "heartbeats go out on a medium that is gone");
     let log = machine.log();
-    assert!(log.contains("Heartbeat media changed: bcast eth0 (port 694) is gone."), "{log}");
+    assert!(log.contains("Heartbeat paths changed: bcast eth0 (port 694) was removed."), "{log}");
     assert!(!log.contains("gate-broken") && !log.contains("address-removed"), "{log}");
     assert!(machine.run("ip addr show dev eth0").contains("10.77.0.50"));
 }

@@ -60,7 +60,7 @@ pub fn wrong_configuration() {
     assert_eq!(machine.end().code(), Some(6), "{}", machine.log());
     let log = machine.log();
     assert_eq!(log.matches("keepalive soon").count(), 1, "tried once:\n{log}");
-    assert!(!log.contains("started again"), "{log}");
+    assert!(!log.contains("; restarting it"), "{log}");
 }
 
 /// R-LEAVE-1: TERM as soon as there is a process, again and again a little later.
@@ -98,7 +98,7 @@ pub fn state_folder_that_is_none() {
     // The supervisor tries five times at once, then after longer and longer pauses; and goes on once there is a folder.
     let at = Instant::now();
     machine.start("supervised");
-    wait("eight tries", || (machine.log().matches("it is started again").count() >= 8).then_some(()));
+    wait("eight tries", || (machine.log().matches("; restarting it").count() >= 8).then_some(()));
     assert!(at.elapsed() >= Duration::from_millis(300), "{:?}", at.elapsed());
     fs::remove_file(machine.path("state")).unwrap();
     machine.up();
@@ -114,7 +114,7 @@ pub fn state_of_another_program() {
         machine.start(mode);
         assert_eq!(machine.end().code(), Some(7), "{}", machine.log());
         let log = machine.log();
-        assert!(log.matches("cannot be used").count() == 1 && !log.contains("started again"), "tried once:\n{log}");
+        assert!(log.matches("cannot be used").count() == 1 && !log.contains("; restarting it"), "tried once:\n{log}");
         assert!(log.contains("it is left as it is"), "{log}");
     }
 }

@@ -59,16 +59,16 @@ impl Planner<'_> {
             let refused = self.assign(group, choice).err();
             return (reason.clone(), Some(refused.unwrap_or(reason)));
         }
-        let waits = format!("no other node starts it: {reason}");
+        let waits = format!("no other node will start it: {reason}");
         (waits.clone(), Some(waits))
     }
 
     /// Only a node that goes gives up what it has.
     pub(super) fn give_to_nobody(&mut self, group: &GroupSpec, node: &NodeName, why: &str) -> (String, Option<String>) {
         if let Some(later) = self.targets.get(&group.id).and_then(|target| self.stopping_dependent(target)) {
-            return (self.reason_of(group), Some(format!("{later} stops before it")));
+            return (self.reason_of(group), Some(format!("{later} must stop first")));
         }
-        let reason = format!("{node} is shutting down, and it {why}, so no other node starts it");
+        let reason = format!("{node} is shutting down, and it {why}, so no other node will start it");
         let entry = Entry::Unassign { group: group.id.clone(), reason: reason.clone() };
         let refused = self.act(entry, Cause::Leaving, &reason).err();
         (reason.clone(), Some(refused.unwrap_or(reason)))

@@ -11,7 +11,7 @@ use hearth_placement::Score;
 use hearth_types::{AutoFailback, GroupSpec, NodeName};
 
 /// The group's own list has the node first.
-pub(super) const PREFERRED: &str = "it is preferred";
+pub(super) const PREFERRED: &str = "it is the preferred node";
 
 /// It is preferred, and another node is lost.
 pub(super) fn preferred_after(loss: &str) -> String {
@@ -25,12 +25,12 @@ pub(super) fn goes_home(home: &NodeName) -> String {
 
 /// Another node reaches fewer ping targets (R-MEM-9).
 pub(super) fn reaches_fewer(node: &NodeName) -> String {
-    format!("{node} {REACHES}fewer ping targets")
+    format!("{node} {REACHES}fewer ping nodes")
 }
 
 /// The same in figures.
 pub(super) fn reaches_only(node: &NodeName, pings: u16, other: &NodeName, reach: u16) -> String {
-    format!("{node} {REACHES}{pings} ping targets, {other} {REACHES}{reach}")
+    format!("{node} {REACHES}{pings} ping nodes, {other} {REACHES}{reach}")
 }
 
 /// resources.crm gives the node points for it.

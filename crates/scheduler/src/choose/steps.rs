@@ -18,18 +18,18 @@ impl Planner<'_> {
         };
         let extent = self.extent(group, target);
         let lacks = extent.reason.clone().filter(|_| extent.members == 0);
-        let unheard = || self.unheard(group).map(|node| format!("{node} is still checking what runs there"));
+        let unheard = || self.unheard(group).map(|node| format!("{node} is still probing its resources"));
         let stale = || self.stale_dependent(target).map(|later| format!("{later} must stop before it starts again"));
         let starting = || self.starting_instance(target).map(|instance| format!("{instance} is still starting"));
         let undefined = || self.undefined_here(group);
         if let Some(why) = lacks.or_else(undefined).or_else(unheard).or_else(stale).or_else(starting) {
-            return (format!("waits: {why}"), Some(why));
+            return (format!("waiting: {why}"), Some(why));
         }
         let choice = self.choice(group, target, node, Cause::Placed);
         let reason = choice.reason.clone();
         match self.set_limit(group, &extent).and_then(|()| self.assign(group, choice)) {
             Ok(()) => (reason, None),
-            Err(why) => (format!("waits: {why}"), Some(why)),
+            Err(why) => (format!("waiting: {why}"), Some(why)),
         }
     }
 
@@ -109,7 +109,7 @@ impl Planner<'_> {
 
     /// Returns what must happen before a group may stop all but its first `kept` members.
     pub(super) fn stop_wait(&self, group: &GroupSpec, target: &Target, kept: usize) -> Option<String> {
-        let dependent = self.stops_first(target, kept).map(|later| format!("{} stops before it", later.group));
+        let dependent = self.stops_first(target, kept).map(|later| format!("{} must stop first", later.group));
         dependent.or_else(|| self.delayed_stop(group, kept))
     }
 
@@ -143,14 +143,14 @@ impl Planner<'_> {
     fn move_away(&mut self, group: &GroupSpec, current: &NodeName, choice: Choice) -> (String, Option<String>) {
         // What a third node may hold would leave the group stopped for as long as that lasts.
         if let Some((resource, holder)) = self.held_elsewhere(group, current, &choice.node) {
-            let why = format!("{resource} may still run on {holder}, so it cannot move to {}", choice.node);
+            let why = format!("{resource} may still be running on {holder}, so it cannot move to {}", choice.node);
             return (self.reason_of(group), Some(why));
         }
         let entry = Entry::Unassign { group: group.id.clone(), reason: choice.reason.clone() };
         if let Err(why) = self.act(entry, choice.cause, &choice.reason) {
             return (self.reason_of(group), Some(why));
         }
-        let reason = format!("moves to {}: {}", choice.node, choice.reason);
+        let reason = format!("moving to {}: {}", choice.node, choice.reason);
         if let Some(member) = group.resources.iter().find(|member| self.record.flag(&member.id, current).is_some()) {
             return (reason, Some(format!("{} is being stopped on {current}", member.id)));
         }
@@ -170,7 +170,7 @@ impl Planner<'_> {
         let Choice { node, cause, reason } = &choice;
         let entry = Entry::Migrate { group: group.id.clone(), node: node.clone(), reason: reason.clone() };
         match self.act(entry, *cause, reason) {
-            Ok(()) => (format!("moves to {node} while it runs: {reason}"), None),
+            Ok(()) => (format!("moving to {node} by live migration: {reason}"), None),
             Err(_) => self.move_away(group, current, choice),
         }
     }
@@ -189,7 +189,7 @@ impl Planner<'_> {
             self.record.flag(&member.id, node).is_none()
                 && self.record.failure_count(&member.id, node, OpAction::Start) == 0
         })?;
-        let reason = format!("{} is to run there too", uncovered.id);
+        let reason = format!("{} will run there too", uncovered.id);
         // Why the group is there has not changed.
         let entry = Entry::Assign { group: group.id.clone(), node: node.clone(), reason: self.reason_of(group) };
         self.act(entry, Cause::Member, &reason).err()

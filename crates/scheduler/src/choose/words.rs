@@ -23,7 +23,7 @@ pub(super) fn first_reason(first: &Candidate, candidates: &[Candidate]) -> Strin
             None => format!("{} has more groups", candidate.node),
         })
         .collect();
-    better.extend((more > 0).then(|| format!("{more} more were passed over")));
+    better.extend((more > 0).then(|| format!("{more} more nodes were ruled out")));
     if !better.is_empty() {
         return better.join("; ");
     }
@@ -55,19 +55,21 @@ impl Planner<'_> {
             let wins =
                 |placement: &&RequestedPlacement| target.node.as_ref().is_some_and(|node| placement.allows(node));
             return match self.record.placements.get(&group.id).filter(wins) {
-                Some(placement) if !placement.allows(&candidate.node) => format!("could run it; {} wins", placement.by),
+                Some(placement) if !placement.allows(&candidate.node) => {
+                    format!("could run it, but {} takes precedence", placement.by)
+                }
                 _ => outscored(target, candidate.at),
             };
         }
         if candidate.pings < reach {
-            return format!("reaches {} ping targets, another reaches {reach}", candidate.pings);
+            return format!("reaches {} ping nodes, while another node reaches {reach}", candidate.pings);
         }
         let is_assigned = self.record.assignments.contains_key(&group.id);
         if !is_assigned && let Err(rejection) = self.record.check_exclusive(group, &candidate.node) {
-            return format!("waits: {}", rejection.plain());
+            return format!("waiting: {}", rejection.plain());
         }
         if let Some(placement) = self.record.placements.get(&group.id) {
-            return format!("could run it; {} wins", placement.by);
+            return format!("could run it, but {} takes precedence", placement.by);
         }
         let owner = self.record.assignments.get(&group.id).map(|assignment| &assignment.node);
         if owner.is_some_and(|owner| self.passed_checks(group, &candidate.node) < self.passed_checks(group, owner)) {
@@ -75,10 +77,10 @@ impl Planner<'_> {
         }
         match is_assigned {
             true if candidate.rank < rank && self.is_failback_delayed(&candidate.node) => {
-                "could run it and is preferred; the delay of auto_failback has not passed yet".into()
+                "could run it and is preferred, but the auto_failback delay has not passed yet".into()
             }
-            true if candidate.rank < rank => "could run it and is preferred; auto_failback is off".into(),
-            true => "could run it; is not preferred".into(),
+            true if candidate.rank < rank => "could run it and is preferred, but auto_failback is off".into(),
+            true => "could run it, but is not preferred".into(),
             false => "could run it".into(),
         }
     }
@@ -88,18 +90,18 @@ impl Planner<'_> {
         let at = self.record.node_order.iter().position(|name| name == node);
         match at.and_then(|at| target.scores.get(at)).filter(|score| score.value() > 0) {
             Some(score) => since::scored(*score),
-            None if target.scores.is_empty() => "a copy of it runs on each node".into(),
-            None => "by resources.crm no other node is better".into(),
+            None if target.scores.is_empty() => "one instance runs on each node".into(),
+            None => "no other node scores higher in resources.crm".into(),
         }
     }
 
     /// Returns why a group has no node to go to.
     pub(super) fn nowhere(&self, group: &GroupSpec) -> String {
         if self.view.rules.is_off(plain_name(group.id.as_str()).0) {
-            return "it is to be stopped by resources.crm (target-role)".into();
+            return "disabled by target-role in resources.crm".into();
         }
         match self.obstacles(group) {
-            None => "resources.crm gives it no node: `hearth why-not` tells its scores".into(),
+            None => "resources.crm allows it on no node; `hearth why-not` shows the scores".into(),
             Some(obstacles) => format!("no node can run it: {obstacles}"),
         }
     }
@@ -130,8 +132,8 @@ fn outscored(target: &Target, node: Option<usize>) -> String {
     match (node.and_then(score), best) {
         (_, Some((_, best, _))) if Some(best) == node => "could run it".into(),
         (Some(own), Some((name, _, highest))) => {
-            format!("could run it; resources.crm gives it {own} there, and {highest} on {name}")
+            format!("could run it, but its score in resources.crm is {own} there and {highest} on {name}")
         }
-        _ => "is not to run it by resources.crm".into(),
+        _ => "was not chosen by the constraints in resources.crm".into(),
     }
 }

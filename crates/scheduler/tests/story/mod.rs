@@ -169,7 +169,7 @@ impl Story {
                 })
             }
             ["assign", group, node] => {
-                let reason = "it is preferred".into();
+                let reason = "it is the preferred node".into();
                 self.decide(Entry::Assign { group: (*group).into(), node: (*node).into(), reason })
             }
             ["pings", node, reached] => self.standing(node, None, Some(reached)),

@@ -53,7 +53,7 @@ fn the_device_is_asked_until_it_says_off() {
     cluster.start(B);
     cluster.run(INITDEAD * 2);
     let told = format!("{:?}", cluster.status(B));
-    assert!(cluster.owner().is_none() && told.contains("no fence device says that it is off"), "{told}");
+    assert!(cluster.owner().is_none() && told.contains("no fence device reports it as off"), "{told}");
     cluster.act(&Act::Switch(A, SwitchMode::Works));
     cluster.run_to(LATER, "b serves", |cluster| cluster.owner() == Some(B));
     cluster.sound();

@@ -42,7 +42,7 @@ fn an_isolated_owner_that_cannot_stop_resets_itself_when_its_time_is_over() {
     assert_eq!((resets(&world.site), told(&world, "self-fence-begun")), (0, 1), "it has its time");
     let status = world.site.status(0).expect("it answers");
     assert!(
-        status.notes.contains(&"This node resets itself in 1 s unless web stops.".to_owned()),
+        status.notes.contains(&"This node will reset itself in 1 s unless web stops.".to_owned()),
         "{:?}",
         status.notes
     );

@@ -112,10 +112,10 @@ impl<'a> Check<'a> {
         let forms =
             || "write check::http://10.0.0.50/health::ok, check::10.0.0.50:5432 or check::pg_isready".to_string();
         let Some((first, rest)) = args.split_first().filter(|(first, _)| !first.is_empty()) else {
-            return Err(("it does not say what is asked".to_string(), forms()));
+            return Err(("it does not name anything to check".to_string(), forms()));
         };
         if args.iter().any(|arg| arg.contains(char::is_control)) {
-            return Err(("it has letters that cannot be seen".to_string(), forms()));
+            return Err(("it contains invisible characters".to_string(), forms()));
         }
         if let Some((kind @ ("process" | "carrier"), name)) = first.split_once(':')
             && name.parse::<u16>().is_err()
@@ -130,11 +130,11 @@ impl<'a> Check<'a> {
             let tls = scheme == "https";
             let (server, path) = url.find('/').map_or((url, "/"), |at| url.split_at(at));
             if server.contains('@') {
-                let way = "let a program ask: check::curl::-fsS::-K::FILE".to_string();
-                return Err(("it has a password, which status and logs would show".to_string(), way));
+                let way = "use a program instead: check::curl::-fsS::-K::FILE".to_string();
+                return Err(("it contains a password, which status and logs would show".to_string(), way));
             }
             let server = Server::of(server, Some(if tls { 443 } else { 80 }))
-                .ok_or_else(|| (format!("`{server}` is no server"), forms()))?;
+                .ok_or_else(|| (format!("`{server}` is not a valid server"), forms()))?;
             return match rest {
                 [] => Ok(Check::Http { tls, server, path, text: None }),
                 [text] => Ok(Check::Http {
@@ -143,20 +143,20 @@ impl<'a> Check<'a> {
                     path,
                     text: Some(text).filter(|text| !text.is_empty()).map(|it| &**it),
                 }),
-                _ => Err(("one text can be looked for in the answer".to_string(), forms())),
+                _ => Err(("only one expected response text is allowed".to_string(), forms())),
             };
         }
         if let Some((scheme, url)) = first.split_once("://").filter(|(scheme, _)| *scheme != "tcp") {
-            let way = format!("let a program ask: check::curl::-fsSk::{scheme}://{url}");
-            return Err((format!("`{scheme}` is not spoken here"), way));
+            let way = format!("use a program instead: check::curl::-fsSk::{scheme}://{url}");
+            return Err((format!("`{scheme}` is not a supported protocol"), way));
         }
         let server = first.strip_prefix("tcp://").unwrap_or(first);
         match Server::of(server, None) {
             Some(server) if rest.is_empty() => Ok(Check::Connect(server)),
-            Some(_) => Err(("nothing can stand behind a port".to_string(), forms())),
-            None if first.contains(':') => Err((format!("`{server}` is no server and port"), forms())),
+            Some(_) => Err(("nothing may follow a port".to_string(), forms())),
+            None if first.contains(':') => Err((format!("`{server}` is not a valid server and port"), forms())),
             None if server.parse::<core::net::IpAddr>().is_ok() => {
-                Err((format!("`{server}` is no program, and names no port"), forms()))
+                Err((format!("`{server}` is not a program, and has no port"), forms()))
             }
             None => Ok(Check::Command { program: first, args: rest }),
         }
@@ -225,12 +225,12 @@ mod tests {
         for (text, way) in [
             ("", "check::http://"),
             ("ftp://10.0.0.50/", "check::curl::-fsSk::ftp://10.0.0.50/"),
-            ("http://", "is no server"),
+            ("http://", "is not a valid server"),
             ("http://root:x@10.0.0.50/", "password"),
-            ("http://10.0.0.50/::a::b", "one text"),
-            ("10.0.0.50:http", "is no server and port"),
-            ("10.0.0.50:0", "is no server and port"),
-            ("10.0.0.50:80::ok", "behind a port"),
+            ("http://10.0.0.50/::a::b", "one expected response text"),
+            ("10.0.0.50:http", "is not a valid server and port"),
+            ("10.0.0.50:0", "is not a valid server and port"),
+            ("10.0.0.50:80::ok", "follow a port"),
         ] {
             assert!(read(text).is_err_and(|said| said.contains(way)), "{text}: {:?}", read(text));
         }

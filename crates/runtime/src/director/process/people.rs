@@ -23,7 +23,7 @@ impl Process {
             BalanceRequest::Weight { server, weight } => self.weigh(&server, weight),
             BalanceRequest::Clear => {
                 self.input(Input::Forgiven);
-                Ok("real servers that answer get connections again".into())
+                Ok("healthy real servers are getting connections again".into())
             }
             BalanceRequest::View => {
                 // Who asked may have hung up.
@@ -37,7 +37,7 @@ impl Process {
     }
 
     fn weigh(&mut self, server: &str, weight: Option<u16>) -> Result<String, String> {
-        let wanted = target(server).ok_or_else(|| format!("`{server}` is no address of a real server"))?;
+        let wanted = target(server).ok_or_else(|| format!("`{server}` is not a valid real server address"))?;
         let is_it =
             |address: SocketAddr| wanted.ip == address.ip() && wanted.port.is_none_or(|port| port == address.port());
         let mut all = self.director.servers().iter().flat_map(|server| &server.servers);
@@ -51,7 +51,7 @@ impl Process {
         self.save_orders()?;
         self.order();
         Ok(match weight {
-            None => format!("{wanted} has the weight of the file"),
+            None => format!("{wanted} has its configured weight"),
             Some(0) => format!("{wanted} gets no new connections"),
             Some(weight) => format!("{wanted} has weight {weight}"),
         })

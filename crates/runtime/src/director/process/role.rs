@@ -74,7 +74,7 @@ impl Process {
         self.is_active = false;
         self.record_installed(BTreeSet::new());
         self.run_daemons();
-        Ok("none of them is in the kernel's table".into())
+        Ok("none of its virtual servers is in the kernel's table".into())
     }
 
     fn open_ipvs(&mut self) -> io::Result<()> {

@@ -329,7 +329,7 @@ fn no_other_program_can_share_the_port() {
     let lines = [ucast(0, "10.77.0.2")];
     let _media = opened(&lines);
     let refusal = prepare(&[], &lines).err().expect("the port is in use");
-    assert!(refusal.contains("`ss -lnup` shows what uses it"), "{refusal}");
+    assert!(refusal.contains("`ss -lnup` shows which program uses it"), "{refusal}");
     let other = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::DGRAM, None).unwrap();
     other.set_reuse_port(true).unwrap();
     other.bind_device(Some(b"eth0")).unwrap();

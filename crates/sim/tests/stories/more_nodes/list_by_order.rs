@@ -33,7 +33,7 @@ fn a_machine_is_named_on_one_node_only() {
     for (from, by) in [(2, B), (3, A), (3, C)] {
         let mut cluster = begun(4, from);
         let text = done(&mut cluster, by, add(NAMES[from]));
-        assert!(text.contains(&format!("{} is now in ha.cf of a, b", NAMES[from])), "{text}");
+        assert!(text.contains(&format!("{} has been added to ha.cf on a, b", NAMES[from])), "{text}");
         for node in 0..from {
             assert_eq!(cluster.named(node), names(from + 1), "{from} {node}");
         }
@@ -56,7 +56,7 @@ fn a_machine_is_taken_out_while_it_runs_something() {
         cluster.watch();
         let by = if gone == A { B } else { A };
         let text = done(&mut cluster, by, remove(NAMES[gone]));
-        assert!(text.starts_with(&format!("{} is removed; the nodes are ", NAMES[gone])), "{text}");
+        assert!(text.starts_with(&format!("{} has been removed; the remaining nodes are ", NAMES[gone])), "{text}");
         cluster.run(ms(2000));
         let stay: Vec<usize> = (0..4).filter(|node| *node != gone).collect();
         for node in stay {
@@ -177,12 +177,12 @@ fn stopping_all_nodes_moves_nothing() {
 #[test]
 fn an_order_that_would_harm_is_carried_out() {
     let mut cluster = begun(3, 3);
-    refused(&mut cluster, A, remove("a"), "a is this node itself");
-    refused(&mut cluster, A, remove("x"), "there is no node x; there are: a, b, c");
+    refused(&mut cluster, A, remove("a"), "a is the local node");
+    refused(&mut cluster, A, remove("x"), "there is no node x; the nodes are: a, b, c");
     let mut cluster = begun(2, 2);
     refused(&mut cluster, A, remove("b"), "a pair is not made smaller while it runs");
     let mut cluster = begun(1, 1);
-    refused(&mut cluster, A, remove("a"), "a is this node itself");
+    refused(&mut cluster, A, remove("a"), "a is the local node");
     // Another machine is off: its file would go on saying something else.
     let mut cluster = begun(5, 4);
     cluster.power_off(C);
@@ -198,7 +198,7 @@ fn an_order_that_would_harm_is_carried_out() {
     cluster.run(ms(1500));
     cluster.split(&[3]);
     cluster.run(ms(3000));
-    refused(&mut cluster, A, remove("d"), "d is taken out, and web may still run there");
+    refused(&mut cluster, A, remove("d"), "d is removed from ha.cf, but web may still be running there");
     assert!((0..3).all(|node| cluster.named(node) == names(4)));
 }
 

@@ -141,7 +141,7 @@ fn an_owner_that_serves_is_taken_out_of_the_list() {
     cluster.watch();
     list(&mut cluster, 3);
     for node in [A, B, C] {
-        refused(&mut cluster, node, "d is removed from ha.cf but still runs: first run `hearth stop` there");
+        refused(&mut cluster, node, "d is removed from ha.cf but is still running: first run `hearth stop` there");
     }
     cluster.run(ms(3000));
     assert_eq!((cluster.owner(), cluster.longest_gap()), (Some(3), ms(0)), "{}", cluster.story());
@@ -170,10 +170,10 @@ fn a_machine_that_may_still_run_something_is_forgotten() {
     cluster.split(&[3]);
     cluster.run(ms(100));
     list(&mut cluster, 3);
-    refused(&mut cluster, A, "d is removed from ha.cf but still runs");
+    refused(&mut cluster, A, "d is removed from ha.cf but is still running");
     cluster.run(ms(4000));
     for node in [A, B, C] {
-        refused(&mut cluster, node, "d is taken out, and web may still run there");
+        refused(&mut cluster, node, "d is removed from ha.cf, but web may still be running there");
     }
     cluster.power_off(3);
     let token = cluster.request(A, Request::ConfirmOff { node: "d".into() });
@@ -251,9 +251,9 @@ fn a_machine_that_was_taken_out_comes_back_with_its_old_files() {
     cluster.start(3);
     cluster.run(ms(6000));
     let status = cluster.status(3);
-    assert!(status.summary.contains("This node is not a member: ha.cf of a does not name d"), "{}", status.summary);
+    assert!(status.summary.contains("This node is not a member: ha.cf on a does not list d"), "{}", status.summary);
     assert!(
-        status.notes.iter().any(|note| note.contains("ha.cf of a does not name d, which was removed")),
+        status.notes.iter().any(|note| note.contains("ha.cf on a does not list d, which was removed")),
         "{:?}",
         status.notes
     );
@@ -270,7 +270,7 @@ fn a_machine_that_was_taken_out_comes_back_with_its_old_files() {
     (0..4).for_each(|node| reload(&mut cluster, node));
     all_is_well(&mut cluster, 4);
     assert_eq!(cluster.longest_gap(), ms(0), "{}", cluster.story());
-    assert!(!cluster.status(A).notes.iter().any(|note| note.contains("takes no part")));
+    assert!(!cluster.status(A).notes.iter().any(|note| note.contains("is not a member")));
 }
 
 /// R-LEASE-3. Harm: a machine that was lost often, taken out and added again is vouched for by nobody.

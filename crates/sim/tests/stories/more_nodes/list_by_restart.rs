@@ -189,7 +189,11 @@ fn maintenance_turns_three_into_an_unfenced_pair() {
         let status = cluster.status(node);
         let voters = status.epoch.as_ref().map(|epoch| epoch.voters.len());
         assert_eq!(voters, Some(3), "{node} goes on alone\n{}", cluster.story());
-        assert!(status.notes.iter().any(|note| note.contains("c is missing in ha.cf here")), "{:?}", status.notes);
+        assert!(
+            status.notes.iter().any(|note| note.contains("c is missing from ha.cf on this node")),
+            "{:?}",
+            status.notes
+        );
     }
 }
 

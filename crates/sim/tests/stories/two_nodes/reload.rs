@@ -170,7 +170,10 @@ fn all_media_at_once_would_split_a_healthy_pair_and_are_refused() {
     for node in [A, B] {
         let mut cluster = wired();
         let objections = media(&mut cluster, node, &[2, 3]);
-        assert!(objections.len() == 1 && objections[0].contains("no medium stays"), "{objections:?}");
+        assert!(
+            objections.len() == 1 && objections[0].contains("would remove the last working heartbeat path"),
+            "{objections:?}"
+        );
         assert!(objections[0].contains("beside the old ones"), "{objections:?}");
         cluster.run(ms(2000));
         nobody_lost(&cluster);
@@ -185,7 +188,7 @@ fn the_last_medium_that_carries_is_not_taken_away() {
     }
     cluster.run(ms(2000));
     // The dead one may go; the other may not while only the dead one would stay.
-    assert!(media(&mut cluster, A, &[1])[0].contains("no medium stays"));
+    assert!(media(&mut cluster, A, &[1])[0].contains("would remove the last working heartbeat path"));
     assert!(media(&mut cluster, A, &[0]).is_empty());
     cluster.run(ms(2000));
     cluster.fine(0);
@@ -220,12 +223,9 @@ fn a_medium_that_carries_one_way_only_is_not_left_alone() {
     cluster.act(&Act::Cut { from: A, to: B, link: 1 });
     cluster.run(ms(2000));
     let objections = media(&mut cluster, A, &[1]);
-    assert!(
-        objections.len() == 1 && objections[0].contains("hears this node over only 1 of its media"),
-        "{objections:?}"
-    );
+    assert!(objections.len() == 1 && objections[0].contains("heartbeats on only 1 of its paths"), "{objections:?}");
     // Which one a cannot know; b can, and a after it.
-    assert!(media(&mut cluster, B, &[1])[0].contains("no medium stays"));
+    assert!(media(&mut cluster, B, &[1])[0].contains("would remove the last working heartbeat path"));
     assert!(media(&mut cluster, B, &[0]).is_empty());
     cluster.run(ms(60));
     assert!(media(&mut cluster, A, &[0]).is_empty());
@@ -241,7 +241,7 @@ fn a_lone_owner_is_not_cut_off_by_media_without_carrier() {
     cluster.act(&Act::Pull { node: A, link: 2 });
     cluster.run(ms(2000));
     let objections = media(&mut cluster, A, &[2]);
-    assert!(objections.len() == 1 && objections[0].contains("has a carrier"), "{objections:?}");
+    assert!(objections.len() == 1 && objections[0].contains("has a link"), "{objections:?}");
     // Of a peer that is dead nothing can be lost: other media are how it may come back.
     assert!(media(&mut cluster, A, &[3]).is_empty());
     cluster.run(ms(2000));

@@ -95,7 +95,8 @@ fn an_upgrade_of_one_node_after_the_other_interrupts_the_service() {
         cluster.run(ms(3000));
         assert_eq!((in_use(&cluster), spoken(&cluster, NEWEST)), ([Some(2); 2], false), "{}", cluster.story());
         let other = NAMES[order[1]];
-        let text = format!("this node supports {NEWEST}, which is used as soon as {other} supports it (it supports 2)");
+        let text =
+            format!("this node supports {NEWEST}, which will be used as soon as {other} supports it (it supports 2)");
         assert!(says(&cluster, order[0], &text), "{}", cluster.story());
         replace(&mut cluster, order[1], NEWEST);
         cluster.run_to(ms(20_000), "the newest version is in use", |cluster| in_use(cluster) == [Some(NEWEST); 2]);
@@ -122,10 +123,10 @@ fn an_order_that_comes_too_early_after_an_upgrade_is_refused_without_saying_how_
     let early = cluster.request(A, order());
     cluster.run(ms(100));
     let said = format!("{:?}", cluster.answered(early));
-    assert!(said.starts_with("Some(Refused") && said.contains("wait 15 s"), "{said}");
-    assert!(says(&cluster, B, "wait 15 s"), "{}", cluster.story());
+    assert!(said.starts_with("Some(Refused") && said.contains("switch to it in 15 s"), "{said}");
+    assert!(says(&cluster, B, "switch to it in 15 s"), "{}", cluster.story());
     cluster.run_to(ms(16_000), "the newest version is in use", |cluster| in_use(cluster) == [Some(NEWEST); 2]);
-    assert!(!says(&cluster, A, "wait 15 s"), "{}", cluster.story());
+    assert!(!says(&cluster, A, "switch to it in 15 s"), "{}", cluster.story());
     let later = cluster.request(A, order());
     cluster.run(ms(100));
     let said = format!("{:?}", cluster.answered(later));
@@ -137,7 +138,7 @@ fn a_package_cannot_be_put_back_while_one_node_is_held_at_the_older_version() {
     let mut cluster = pair_at([2, 1]);
     cluster.run(ms(5000));
     assert_eq!(in_use(&cluster), [Some(1); 2]);
-    assert!(says(&cluster, B, "ha.cf holds this node at protocol version 1"));
+    assert!(says(&cluster, B, "ha.cf limits this node to protocol version 1"));
     let before = done(&cluster);
     replace(&mut cluster, A, 1);
     cluster.run(ms(3000));
@@ -163,7 +164,7 @@ fn a_standby_that_was_taken_back_is_half_understood() {
     assert!(says(
         &cluster,
         B,
-        "the cluster uses protocol version 2, hearthd here supports up to 1; ha.cf holds it at 1"
+        "the cluster uses protocol version 2, hearthd here supports up to 1; ha.cf limits this node to 1"
     ));
     assert_eq!((in_use(&cluster), cluster.owner()), ([Some(2), None], Some(A)), "{}", cluster.story());
     assert_eq!((cluster.overlap(), cluster.longest_gap()), (ms(0), ms(0)), "{}", cluster.story());
@@ -191,7 +192,7 @@ fn an_owner_that_was_taken_back_runs_beside_its_peer_or_takes_the_service_with_i
     replace(&mut cluster, A, 1);
     cluster.run(ms(5000));
     assert_eq!(cluster.owner(), None, "{}", cluster.story());
-    assert!(says(&cluster, A, "remove `wire_version 1` there"));
+    assert!(says(&cluster, A, "remove `wire_version 1` from it"));
     replace(&mut cluster, A, 2);
     cluster.run_to(ms(4000), "a serves", |cluster| cluster.owner() == Some(A));
 }
