@@ -220,8 +220,8 @@ fn a_recording_that_cannot_be_used_says_why() {
     damaged[40] ^= 1;
     for (bytes, why) in [
         (&b"hearth-recording 0\nwhatever"[..], "a recording in format 0; this version of hearth reads format 1"),
-        (b"a log\n", "it is no recording of hearthd"),
-        (&whole[..40], "cut off before its first input"),
+        (b"a log\n", "it is not a hearthd recording"),
+        (&whole[..40], "truncated before its first input"),
         (&damaged, "it is damaged at byte"),
     ] {
         let told = judge("x.rec", bytes, None).unwrap_err();

@@ -61,7 +61,7 @@ fn owner_off_is_told_once_and_a_script_that_hangs_delays_no_takeover() {
             }
         }
         let (_, timeline) = bench.cluster.order("b", &["timeline", "--last", "40"]).unwrap();
-        if !timeline.contains("Alert node-lost: a is lost") {
+        if !timeline.contains("Alert node-lost: a is down") {
             bench.fail(&format!("the timeline says nothing of the alert:\n{timeline}"));
         }
         let sample = bench.sample(from, to);

@@ -140,7 +140,7 @@ fn outdated_files_undo_nothing() {
     edit(&bench, "b", "haresources", |text| text + SECOND);
     assert!(run(&bench, "b", &["reload"], 0).contains("10.77.0.52/24/eth0 is new"));
     await_groups(&bench, "a", 3);
-    assert!(run(&bench, "a", &["reload", "--force"], 0).contains("10.77.0.52/24/eth0 is gone"));
+    assert!(run(&bench, "a", &["reload", "--force"], 0).contains("10.77.0.52/24/eth0 is removed"));
     await_groups(&bench, "b", 2);
 }
 

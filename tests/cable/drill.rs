@@ -62,7 +62,7 @@ fn the_owner_without_its_service_network_is_relieved_and_gets_the_group_back() {
     bench.settled("a");
     let timeline = |name| String::from_utf8(bench.cluster.hearth(name, &["timeline"]).unwrap().stdout).unwrap();
     let (here, there) = (timeline("b"), timeline("a"));
-    assert!(here.contains("Drill by root: 10.77.0.50") && here.contains("it is over, all went well"), "{here}");
+    assert!(here.contains("Drill by root: 10.77.0.50") && here.contains("finished, all steps passed"), "{here}");
     assert!(there.contains("takeover by root as a drill"), "{there}");
     let tables = bench.cluster.lab.machine("a").unwrap().run(&["nft", "list", "tables"]).unwrap();
     assert!(!tables.contains("hearth-drill"), "{tables}");
@@ -76,7 +76,7 @@ fn the_only_network_stays() {
     let bench = Bench::cold(files, UDP).warm();
     let output = drill(&bench, &["--cable", "eth0"]);
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(!output.status.success() && text.contains("eth0 is the only network to b"), "{output:?}");
+    assert!(!output.status.success() && text.contains("eth0 is the only heartbeat path to b"), "{output:?}");
     assert!(output.stdout.is_empty(), "something was moved: {output:?}");
 }
 

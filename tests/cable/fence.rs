@@ -77,7 +77,7 @@ fn an_owner_that_is_cut_off_is_fenced_before_its_service_moves() {
     assert!(status.protection.starts_with("Fenced: "), "{}", status.protection);
     let why = bench.cluster.hearth("b", &["why", "web"]).unwrap();
     let why = String::from_utf8_lossy(&why.stdout).into_owned();
-    assert!(why.contains("says that it was switched off"), "{why}");
+    assert!(why.contains("reports that it was switched off"), "{why}");
 }
 
 /// R-PAIR-1: a device that fails moves nothing; a person's word does.
@@ -170,7 +170,8 @@ fn an_owner_with_two_supplies_is_off_when_both_are() {
     told(&bench, "b", &["left off", "right off"]);
     bench.watch(ms(300));
     assert!(bench.observer.answering() != ["b"], "b serves while one supply of a has power");
-    let status = bench.wait("b", "it says how far that is", |status| status.summary.contains("left did, and all must"));
+    let status = bench
+        .wait("b", "it says how far that is", |status| status.summary.contains("left succeeded, and all devices must"));
     assert!(!status.fencing.unwrap().history.iter().any(|past| past.fenced), "one supply of two counts");
     bench.cluster.lab.power_off("a").unwrap();
     std::fs::write(switch(&bench, "b", "right"), "ok\n").unwrap();
@@ -190,7 +191,7 @@ fn an_owner_with_two_supplies_is_off_when_both_are() {
     let shown = String::from_utf8_lossy(&shown.stdout).into_owned();
     for words in [
         "a: switched on again (by right of left,right",
-        "a: one of several supplies switched off (by left of left,right",
+        "a: one of several power supplies switched off (by left of left,right",
     ] {
         assert!(shown.contains(words), "no `{words}` in {shown}");
     }

@@ -94,7 +94,7 @@ fn a_fourth_machine_comes_and_goes_without_a_gap() {
         }
         let refused = bench.cluster.hearth("a", &["reload"]).unwrap();
         let words = String::from_utf8_lossy(&refused.stderr).into_owned();
-        if refused.status.success() || !words.contains("d is removed from ha.cf but still runs") {
+        if refused.status.success() || !words.contains("d is removed from ha.cf but is still running") {
             bench.fail(&format!("a machine that takes part is taken out: {words}"));
         }
         for name in ["a", "b", "c"] {

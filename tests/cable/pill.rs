@@ -52,7 +52,9 @@ fn looked(bench: &Bench, name: &str) {
     let path = disk(bench);
     let found = wait_until(PATIENCE, Duration::from_millis(50), || {
         let said = hearth_disk(&["show"], &path);
-        said.lines().any(|line| line.contains(&format!(": {name} looked ")) && !line.contains("PILL")).then_some(())
+        said.lines()
+            .any(|line| line.contains(&format!(": {name} read its slot ")) && !line.contains("PILL"))
+            .then_some(())
     });
     if found.is_none() {
         bench.fail(&format!("{name} does not look: {}", hearth_disk(&["show"], &path)));
@@ -69,7 +71,7 @@ fn in_a_full_split_one_of_two_is_told_to_end_itself_and_the_owner_goes_on() {
     bench.wait("b", "it says that it has a pill", |status| {
         status.notes.iter().any(|note| note.contains("a has fenced this node through the shared disk"))
     });
-    assert!(hearth_disk(&["show"], &disk(&bench)).contains("A PILL of a"), "no pill is shown");
+    assert!(hearth_disk(&["show"], &disk(&bench)).contains("POISON PILL from a"), "no pill is shown");
     let status = bench.cluster.status("a").unwrap();
     assert_eq!(status.epoch.unwrap().voters.len(), 2, "a goes on by a pill that nobody has proven");
     bench.cluster.lab.power_off("b").unwrap();
@@ -107,6 +109,6 @@ fn a_shared_disk_that_fails_takes_nothing_from_a_healthy_pair() {
     assert!(again.starts_with("0 "), "{again}");
     looked(&bench, "a");
     let refused = hearth_disk(&["init", "a", "b"], &disk(&bench));
-    assert!(refused.starts_with("2 ") && refused.contains("holds slots of hearth already"), "{refused}");
+    assert!(refused.starts_with("2 ") && refused.contains("already contains Hearth slots"), "{refused}");
     bench.settled("a");
 }

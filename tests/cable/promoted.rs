@@ -149,7 +149,7 @@ fn a_daemon_that_is_replaced_touches_no_copy() {
         let said = String::from_utf8_lossy(&said.stdout).into_owned();
         ["db@a", "db:promoted"]
             .iter()
-            .all(|id| said.contains(&format!("{id}: found running as it should be")))
+            .all(|id| said.contains(&format!("{id}: found running as expected")))
             .then_some(())
     };
     if wait_until(Duration::from_secs(10), Duration::from_millis(50), adopts).is_none() {

@@ -105,7 +105,9 @@ fn says_nothing_was_lost(bench: &Bench, taken_out: &[&str]) {
         let lost = text
             .lines()
             .filter(|line| !taken_out.iter().any(|link| line.contains(&format!("Link {link} to"))))
-            .find(|line| ["is dead", "gate is not whole", "was put back"].iter().any(|it| line.contains(it)));
+            .find(|line| {
+                ["is dead", "is down", "address gate is damaged", "was put back"].iter().any(|it| line.contains(it))
+            });
         if let Some(lost) = lost {
             bench.fail(&format!("{name} says: {lost}"));
         }
@@ -143,7 +145,7 @@ fn media_added_and_removed() {
         bench.cluster.write("a", &with("udpport 700\n", &Net::ALL)).unwrap();
         let output = bench.cluster.hearth("a", &["reload"]).unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
-        if output.status.code() != Some(6) || !said.contains("no medium stays over which b is heard") {
+        if output.status.code() != Some(6) || !said.contains("the last working heartbeat path to b") {
             bench.fail(&format!("all media at once: {}: {said}", output.status));
         }
         reload(&bench, &with(&format!("bcast eth0\n{group}"), &Net::ALL));

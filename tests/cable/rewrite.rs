@@ -64,7 +64,7 @@ fn a_change_is_in_every_file_or_in_none() {
 
     bench.cluster.hearth("b", &["stop"]).unwrap();
     let (code, said) = load(&bench, "a", VIP, &[]);
-    assert!(code == Some(0) && said.contains("offline, and changed when back: b"), "{code:?}: {said}");
+    assert!(code == Some(0) && said.contains("offline, and will be updated on return: b"), "{code:?}: {said}");
     bench.cluster.start("b").unwrap();
     holds(&bench, &["vip "], &["vip51", "vip52"]);
 }

@@ -188,7 +188,7 @@ fn a_witness_that_is_told_to_take_over_says_that_it_is_one() {
     ];
     for output in answers {
         let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        let wanted = ["c is a witness and runs nothing", "on one of: a, b"];
+        let wanted = ["c is a witness and cannot run resources", "on one of: a, b"];
         if output.status.success() || !wanted.iter().all(|words| said.contains(words)) {
             bench.fail(&format!("{}: {said}", output.status));
         }

@@ -30,7 +30,7 @@ fn files_in_order_are_said_to_be_with_what_they_promise() {
     let output = check(folder.path());
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(0), "{said}{}", String::from_utf8_lossy(&output.stderr));
-    for words in ["is in order", "Not fenced: ", "deadtime                 2s", "= 1.1s to spare", "at most 2.1 s"] {
+    for words in ["is valid", "Not fenced: ", "deadtime                 2s", "= 1.1s to spare", "at most 2.1 s"] {
         assert!(said.contains(words), "no `{words}` in {said}");
     }
     assert!(!said.contains("a-key-that-is-long"), "{said}");
@@ -74,8 +74,8 @@ fn which_machine_is_the_witness_is_said() {
     let output = check(folder.path());
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(0), "{said}{}", String::from_utf8_lossy(&output.stderr));
-    assert!(said.contains("this is h1: [ h1 h2 ], and h3 as the witness: it votes and runs nothing"), "{said}");
-    assert!(said.contains("alerts are told to: /bin/true night@example.org"), "{said}");
+    assert!(said.contains("this is h1: [ h1 h2 ], and h3 as a witness, which votes but runs no resources"), "{said}");
+    assert!(said.contains("alerts are sent to: /bin/true night@example.org"), "{said}");
 }
 
 #[test]
@@ -87,9 +87,9 @@ fn what_a_takeover_takes_is_told_step_by_step_and_the_pause_that_was_asked_for_i
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(0), "{said}{}", String::from_utf8_lossy(&output.stderr));
     for words in [
-        "takeover: 1.4 s to detect (deadtime) + at most 100 ms to agree + nothing to fence with + ",
-        "longest freeze without effect: 600 ms",
-        "self-fence: /dev/watchdog resets this machine 5.0 s after its last pet",
+        "takeover: 1.4 s to detect (deadtime) + at most 100 ms to agree + no fencing + ",
+        "longest tolerated freeze: 600 ms",
+        "self-fence: /dev/watchdog resets this node 5.0 s after it was last fed",
         "has 4.5 s to stop",
     ] {
         assert!(said.contains(words), "no `{words}` in {said}");
@@ -111,8 +111,8 @@ fn a_fence_program_that_cannot_switch_off_is_named_beforehand() {
     let device = format!("stonith_host * {} pcmk_host_list=h1,h2\n", program.display());
     std::fs::write(folder.path().join("ha.cf"), format!("{HA_CF}{device}")).unwrap();
     for (actions, words) in [
-        ("<action name=\"monitor\"/>", "would NOT fence h2: its agent knows neither off nor reboot"),
-        ("<action name=\"off\"/><action name=\"reboot\"/>", "for h2: it demands `ip`"),
+        ("<action name=\"monitor\"/>", "would NOT fence h2: the agent supports neither off nor reboot"),
+        ("<action name=\"off\"/><action name=\"reboot\"/>", "for h2: the agent requires the parameter `ip`"),
     ] {
         std::fs::write(&program, manual(actions)).unwrap();
         std::fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).unwrap();
@@ -135,7 +135,7 @@ fn a_lone_start_is_named_with_its_risk() {
         let output = check(folder.path());
         let said = String::from_utf8_lossy(&output.stdout).split_whitespace().collect::<Vec<_>>().join(" ");
         assert_eq!(output.status.code(), Some(0), "{said}{}", String::from_utf8_lossy(&output.stderr));
-        assert_eq!(said.contains("even if that one has newer data"), starts_alone, "{said}");
+        assert_eq!(said.contains("even if the peer has newer data"), starts_alone, "{said}");
         assert_eq!(said.contains("only one comes up"), !starts_alone, "{said}");
     }
 }
@@ -156,7 +156,7 @@ fn devices_that_must_all_work_are_named_together() {
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(0), "{said}{}", String::from_utf8_lossy(&output.stderr));
     for words in [
-        "h1: left and right (all of them: off, then on again), then board\n",
+        "h1: left and right (all are switched off, then on again), then board\n",
         "h2: board\n",
         // Three orders of 3 s, twice, and a deadtime more.
         "at most 20.0 s to fence",
@@ -170,15 +170,15 @@ fn what_a_self_fence_is_for_and_what_not_is_said() {
     // R-LEASE-6
     let said = said_with(HA_CF, "self_fence reboot\n");
     for words in [
-        "self-fence: this machine resets itself 10.0 s (nothing but addresses is to stop) after it has lost the right",
-        "that is for a stop that fails. If the kernel crashes, or hearthd dies, hangs or is frozen, nothing is reset",
-        "no other machine takes anything over because of it",
+        "self-fence: this node resets itself 10.0 s (only virtual IPs need to be stopped) after losing the right",
+        "only covers a failed stop. If the kernel crashes, or hearthd dies, hangs or is frozen, the node is not reset",
+        "Other nodes never rely on self_fence for a failover",
     ] {
         assert!(said.contains(words), "no `{words}` in {said}");
     }
     // Whether it could be done depends on the machine on which this test runs.
     let refused = hearth_runtime::self_fence_refusal();
-    assert_eq!(said.contains("NOT on the machine where this check runs"), refused.is_some(), "{refused:?}: {said}");
+    assert_eq!(said.contains("NOT available on this node"), refused.is_some(), "{refused:?}: {said}");
     assert!(!said_with(HA_CF, "").contains("self-fence"));
 }
 
@@ -241,7 +241,7 @@ fn what_was_understood_is_shown_and_no_secret_with_it() {
     for words in [
         "  * mcast lo 239.0.0.1 694 1 0\n",
         "  * 192.0.2.254\n",
-        "  * on h2, else h1; goes home when that machine is back\n",
+        "  * on h2, else h1; moves back when its preferred node is online again\n",
         "address 127.0.0.50 on lo\n",
         "mounts tmpfs at /srv, tmpfs\n",
         "for h1 (3), h2 (4): ",
@@ -269,12 +269,12 @@ fn a_takeover_that_will_not_happen_is_not_promised() {
     let only = killed(HA_CF, address);
     assert!(only.len() == 1 && only[0].ends_with("at most 2.1 s"), "{only:?}");
     let none = killed(HA_CF, mount);
-    assert!(none.len() == 1 && none[0].contains("not taken over") && !none[0].contains("at most"), "{none:?}");
+    assert!(none.len() == 1 && none[0].contains("no failover") && !none[0].contains("at most"), "{none:?}");
     let both = killed(HA_CF, &format!("{address}{mount}"));
     assert!(both.len() == 2 && both[0].ends_with("at most 2.1 s (127.0.0.50/8/lo)"), "{both:?}");
-    assert!(both[1].contains("not taken over") && both[1].ends_with("(127.0.0.51/8/lo)"), "{both:?}");
+    assert!(both[1].contains("no failover") && both[1].ends_with("(127.0.0.51/8/lo)"), "{both:?}");
     let refused = killed(&format!("{HA_CF}unfenced_takeover no\n"), address);
-    assert!(refused.len() == 1 && refused[0].contains("a person has to say"), "{refused:?}");
+    assert!(refused.len() == 1 && refused[0].contains("until an operator confirms"), "{refused:?}");
     // R-TAKE-2: the kernel may pet the watchdog of a daemon that died once more. 1.05 x (1.6 s + 2 x 10 s) + 1 s
     let reset = killed(&format!("{HA_CF}node h3\nwatchdog /dev/watchdog 10s\n"), mount);
     assert!(reset.len() == 1 && reset[0].contains("about 23.7 s"), "{reset:?}");
@@ -327,11 +327,11 @@ fn resources_of_a_crm_file_are_described_by_their_constraints() {
     let said = String::from_utf8_lossy(&check(folder.path()).stdout).into_owned();
     for words in [
         "home: on h2, else h1; moves back when h2 returns",
-        "sticky: on h2, else h1; stays there when h2 returns",
+        "sticky: on h2, else h1; does not move back when h2 returns",
         "follower: on h2, else h1",
         "pinned: on h2, else nowhere",
-        "no other node may run it (pinned)",
-        "by their timeouts at most 90.0 s",
+        "no other node is allowed to run the group (pinned)",
+        "at most 90.0 s to start the resources",
         "off: stopped by the configuration",
         "probed: on a node that depends on",
     ] {

@@ -75,7 +75,8 @@ fn the_plan_is_unknown_if_the_daemon_is_older() {
     let refusal = r#"{"reply":"refused","reason":"the request is not understood: unknown variant","quorum":false}"#;
     let daemon = Daemon::start(Script::Answers(vec![refusal.to_owned()]));
     let (code, said) = configure(folder.path(), &daemon.socket(), &["diff", new.to_str().unwrap()]);
-    let wanted = "plan      unknown, so resources may stop or move: the running hearthd is of another version";
+    let wanted =
+        "plan      unknown, so resources may stop or move: the running hearthd and hearth are different versions";
     assert!(code == Some(0) && said.contains(wanted), "{code:?}: {said}");
 }
 

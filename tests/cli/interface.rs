@@ -128,7 +128,7 @@ fn a_daemon_that_says_nothing_is_not_waited_for_for_ever() {
     let output = hearth(&socket).args(["standby", "--timeout", "1"]).output().unwrap();
     assert_eq!(output.status.code(), Some(2));
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(said.contains("not finished within 1 s; the order stands"), "{said}");
+    assert!(said.contains("not finished within 1 s; the command remains in effect"), "{said}");
     assert!(waited.elapsed().as_secs() < 8);
 }
 
@@ -186,10 +186,10 @@ fn manual_pages_are_written_for_every_command() {
     }
     assert!(pages >= 11, "{help}");
     for (page, said) in [
-        ("man8/hearthd.8", "Stay as parent"),
-        ("man1/cl_status.1", "what ha.cf says of NAME"),
-        ("man1/hb_standby.1", "what prefers this node"),
-        ("man1/hb_takeover.1", "what prefers another node"),
+        ("man8/hearthd.8", "Run the daemon as a child process"),
+        ("man1/cl_status.1", "the value of NAME in ha.cf"),
+        ("man1/hb_standby.1", "groups that prefer this node"),
+        ("man1/hb_takeover.1", "groups that prefer another node"),
         ("man8/crm_mon.8", "print the status once"),
     ] {
         let text = std::fs::read_to_string(folder.path().join(page)).unwrap();
@@ -249,6 +249,6 @@ fn who_asks_hb_standby_for_help_reads_what_its_words_mean() {
         let output = hearth(&folder.path().join("nobody")).arg0(name).arg("--help").output().unwrap();
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         assert_eq!(output.status.code(), Some(0), "{text}");
-        assert!(text.contains("foreign    what prefers another node"), "{text}");
+        assert!(text.contains("foreign    groups that prefer another node"), "{text}");
     }
 }

@@ -107,7 +107,7 @@ fn the_list_of_clusters_is_read_in_any_form_or_refused() {
     };
     let wide: Vec<u8> = "\u{feff}mail mx1\r\n".encode_utf16().flat_map(u16::to_be_bytes).collect();
     for bytes in [&wide[..], b"\xef\xbb\xbfmail mx1", b"# B\xfcro\rmail mx1\r"] {
-        assert_eq!(status(bytes), (Some(0), "mail  unknown   mx1: no answer\n".into()));
+        assert_eq!(status(bytes), (Some(0), "mail  unknown   mx1: no response\n".into()));
     }
     for (bytes, error) in [
         (&b"# none yet\n"[..], "lists no cluster"),

@@ -64,7 +64,7 @@ fn a_report_has_the_story_and_no_secret() {
     let without = folder.path().join("without.tar");
     let output = hearth(&nobody, &folder.path().join("none"), &["report", without.to_str().expect("UTF-8")]);
     let said = String::from_utf8_lossy(&output.stdout);
-    assert!(said.contains("Without recordings") && !said.contains("hearth replay"), "{said}");
+    assert!(said.contains("Omitted recordings") && !said.contains("hearth replay"), "{said}");
 }
 
 /// Runs `hearth report` on the files in `folder`, and returns the archive and the summary.
@@ -96,7 +96,7 @@ fn secrets_of_all_files_are_masked_in_logs_and_status() {
     for kept in ["node a b # ***\n", "denied: ***, ***, ***, ***, ***, ***, token=*** for app", r#"\"***\" is wrong"#] {
         assert!(archive.contains(kept), "{kept} is missing: {archive}");
     }
-    assert!(summary.contains("Without authkeys: this is an unfinished merge"), "{summary}");
+    assert!(summary.contains("Omitted authkeys: this is an unfinished merge"), "{summary}");
 }
 
 /// Harm: a recording stores only the bytes in which an input differs from an earlier one, so a byte search finds nothing.
@@ -130,7 +130,7 @@ fn a_recording_that_contains_a_secret_is_omitted() {
         std::fs::write(folder.path().join("recording/00000001.rec"), bytes).expect("a file");
         let (archive, summary) = report(folder.path(), Script::Absent);
         assert_eq!(archive.contains("00000001.rec"), is_kept, "{inputs:?}: {summary}");
-        assert_eq!(summary.contains("Without recording/00000001.rec"), !is_kept, "{summary}");
+        assert_eq!(summary.contains("Omitted recording/00000001.rec"), !is_kept, "{summary}");
         assert!(!archive.contains("unchecked"));
     }
 }

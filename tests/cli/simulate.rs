@@ -46,11 +46,14 @@ fn programs_get_the_placement_of_each_situation() {
 #[test]
 fn people_get_the_reasons() {
     let (stdout, _, _) = said(&hearth(&["simulate"], SHOP.as_bytes()));
-    for words in ["n1 (promoted)", "colocation with (line 7)", "it is not to run"] {
+    for words in ["n1 (promoted)", "colocation with (line 7)", "it is disabled"] {
         assert!(stdout.contains(words), "no `{words}` in {stdout}");
     }
     let (stdout, _, _) = said(&hearth(&["why-not", "vip", "n2"], SHOP.as_bytes()));
-    assert!(stdout.contains("vip is not on n2") && stdout.contains("-inf colocation with (line 7)"), "{stdout}");
+    assert!(
+        stdout.contains("vip is not running on n2") && stdout.contains("-inf colocation with (line 7)"),
+        "{stdout}"
+    );
 }
 
 /// Each file says what is wrong with it, and none is taken for a right one.
@@ -69,11 +72,11 @@ fn whatever_saved_a_file_it_is_the_same_cluster() {
 fn wrong_files_are_refused_in_words() {
     let cut = &SHOP.as_bytes()[..SHOP.len() - 60];
     for (file, words) in [
-        (&b""[..], "describes no resource"),
-        (b"\x7fELF\0\0\0", "no text"),
-        (b"primitive a\xff Dummy\n", "1:11: this word is not UTF-8 text"),
+        (&b""[..], "defines no resources"),
+        (b"\x7fELF\0\0\0", "not a text file"),
+        (b"primitive a\xff Dummy\n", "1:11: this word is not valid UTF-8"),
         (cut, "needs two resources"),
-        (b"<cib><configuration>", "no whole XML"),
+        (b"<cib><configuration>", "XML is malformed or incomplete"),
         (b"primitive a Dummy\nlocation l b 1: n1\n", "2:12: there is no resource `b`"),
     ] {
         let (stdout, stderr, code) = said(&hearth(&["simulate"], file));

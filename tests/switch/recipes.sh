@@ -36,7 +36,7 @@ scene_haproxy() {
     on lb1 systemctl reload haproxy
     on lb2 systemctl stop haproxy
     within 5 "the unfit standby is named" on lb1 sh -c 'hearth status | head -n 1 | grep "lb2 fails the check"'
-    on lb1 sh -c 'hearth status | head -n 1; ! hearth timeline | grep "is to stop"'
+    on lb1 sh -c 'hearth status | head -n 1; ! hearth timeline | grep "Stopping "'
     on lb2 systemctl start haproxy
     within 10 "all is well" is_well lb1
     on lb1 systemctl stop haproxy

@@ -174,7 +174,7 @@ pub fn end(
         // Its processes are there, and who comes anew sees them.
         (OpAction::Probe, Fate::Denies) if !address && kernel.runs(id) => OpOutcome::Failed {
             code: None,
-            message: "its status does not say that it runs, and what it left running is there".into(),
+            message: "its status does not report the service as running, but its processes still exist".into(),
         },
         (_, Fate::Denies) => OpOutcome::NotRunning,
         (OpAction::Probe | OpAction::Monitor, Fate::Well) if kernel.runs(id) => OpOutcome::Ok,

@@ -77,7 +77,8 @@ impl World {
         };
         let (took, result) = self.word("device", mode, answers_in, timeout);
         let is_off = (!is_on || mode == SwitchMode::Lies) && self.site.keys.is_none();
-        let result = result.and_then(|said| if is_off { Ok(said) } else { Err("its status says on".to_owned()) });
+        let result = result
+            .and_then(|said| if is_off { Ok(said) } else { Err("the device reports that the node is on".to_owned()) });
         self.site.machines[node].told_off_since_boot |= u128::from(result.is_ok()) << target;
         let run = self.site.machines[node].run;
         self.push(took, What::FenceSaid { node, run, id, result, took });

@@ -156,10 +156,12 @@ async fn a_mail_that_cannot_be_sent_keeps_a_service_down() {
         assert_eq!(site.run(heartbeat(OpAction::Monitor, "MailTo", args)).await, OpOutcome::Ok, "{args:?}");
         assert_eq!(site.run(heartbeat(OpAction::Stop, "MailTo", args)).await, OpOutcome::Ok, "{args:?}");
     };
-    warned(&site, &["root@localhost"], "no mail to root@localhost").await;
+    warned(&site, &["root@localhost"], "could not send mail to root@localhost").await;
     warned(&site, &[], "not a mail address").await;
     warned(&site, &["-v", "Web"], "not a mail address").await;
-    for (mail, part) in [("echo 'no route to host' >&2; exit 1", "no mail to"), ("sleep 600", "still on its way")] {
+    for (mail, part) in
+        [("echo 'no route to host' >&2; exit 1", "could not send mail to"), ("sleep 600", "still being sent")]
+    {
         site.script("mail", mail);
         fs::copy(site.dir.path().join("resource.d/mail"), site.file("bin/mail")).expect("a mail program");
         warned(&site, &["root@localhost", "Web"], part).await;
@@ -213,13 +215,13 @@ async fn scripts_of_alerts_tell_what_happened() {
         mails.starts_with("-s hearth: takeover web ") && mails.contains("root@localhost\nweb runs on b."),
         "{mails}"
     );
-    assert!(mails.contains("3 more like it"), "{mails}");
+    assert!(mails.contains("3 similar alerts"), "{mails}");
     let why = told(&site, mail_to, "").await.expect_err("nobody to mail");
     assert!(why.contains("not a mail address"), "{why}");
     let log = site.file("alerts.log").display().to_string();
     told(&site, "etc/alert.sh", &log).await.expect("it is written");
     assert!(
-        site.content("alerts.log").starts_with(r"C:\new takeover: web runs on b. (3 more like it"),
+        site.content("alerts.log").starts_with(r"C:\new takeover: web runs on b. (3 similar alerts"),
         "{}",
         site.content("alerts.log")
     );

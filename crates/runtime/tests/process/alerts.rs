@@ -90,7 +90,10 @@ pub fn one_that_hangs() {
     told(&machine, "node-lost");
     let reply = machine.ask(&Request::AlertTest);
     let Some(Reply::Failed { reason, .. }) = reply else { panic!("{reply:?}") };
-    assert!(reason.contains("hangs: it did not end within 300 ms") && reason.contains("noted test"), "{reason}");
+    assert!(
+        reason.contains("hangs: the program did not finish within 300 ms") && reason.contains("noted test"),
+        "{reason}"
+    );
     let log = machine.log();
     assert!(log.contains("alert-failed"), "nobody is told that it failed: {log}");
     let began = fs::read_to_string(machine.path("ha.d/hangs")).unwrap();

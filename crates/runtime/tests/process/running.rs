@@ -41,9 +41,9 @@ pub fn reload() {
     machine.write("ha.cf", &HA_CF.replace("50ms", "soon"));
     refused(&machine, "soon");
     machine.write("ha.cf", &HA_CF.replace("alpha beta", "alpha gamma"));
-    refused(&machine, "a pair is not made smaller while it runs");
+    refused(&machine, "cannot be removed from a running two-node cluster");
     machine.write("ha.cf", &format!("{HA_CF}cluster other\n"));
-    refused(&machine, "the cluster's name changes");
+    refused(&machine, "the cluster name cannot be changed");
     // A time that is good takes effect: a hundred heartbeats come at the new pace or not at all within the deadline.
     machine.write("ha.cf", &HA_CF.replace("keepalive 50ms", "keepalive 10ms"));
     machine.signal(Signal::SIGHUP);
@@ -198,7 +198,7 @@ pub fn reload_of_media_and_gate() {
         (rules.contains("\"eth0\"") && rules.matches("10.77.0.50").count() >= 2).then_some(())
     });
     machine.write("ha.cf", &bare);
-    assert!(refused(&machine).contains("without waiting for their lifetime"));
+    assert!(refused(&machine).contains("before they expire"));
 
     machine.run("ip link add eth1 type veth peer name far1");
     machine.run("ip addr add 10.77.1.1/24 broadcast + dev eth1");

@@ -180,7 +180,7 @@ fn an_order_that_would_harm_is_carried_out() {
     refused(&mut cluster, A, remove("a"), "a is the local node");
     refused(&mut cluster, A, remove("x"), "there is no node x; the nodes are: a, b, c");
     let mut cluster = begun(2, 2);
-    refused(&mut cluster, A, remove("b"), "a pair is not made smaller while it runs");
+    refused(&mut cluster, A, remove("b"), "cannot be removed from a running two-node cluster");
     let mut cluster = begun(1, 1);
     refused(&mut cluster, A, remove("a"), "a is the local node");
     // Another machine is off: its file would go on saying something else.

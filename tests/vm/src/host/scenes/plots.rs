@@ -274,7 +274,7 @@ pub(super) fn muted_and_hangs(stage: &mut Stage, row: &mut Row) -> anyhow::Resul
     // Nothing was synced but this.
     let replay = "for part in /var/lib/hearth/recording/*.rec; do hearth replay $part; done 2>&1";
     let (_, told) = stage.machines[owner].order(replay, LIMIT)?;
-    ensure!(told.contains("this node resets itself."), "its recording does not say why it was reset: {told}");
+    ensure!(told.contains("this node is resetting itself."), "its recording does not say why it was reset: {told}");
     Ok(())
 }
 
