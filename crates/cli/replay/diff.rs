@@ -93,7 +93,7 @@ mod tests {
         let before = json!({"a": {"x": 1, "y": [1, 2]}, "b": "same", "c": null});
         let after = json!({"a": {"x": 2, "y": [1]}, "b": "same", "d": [true]});
         let (lines, more) = lines(&before, &after, 3);
-        assert_eq!(lines, ["a.x: 1 -> 2", "a.y.1: gone: 2", "c: gone: null"]);
+        assert_eq!(lines, ["a.x: 1 -> 2", "a.y.1: removed: 2", "c: removed: null"]);
         assert_eq!(more, 1);
         assert_eq!(at(&after, "d.0"), Some(&json!(true)));
     }
@@ -101,12 +101,12 @@ mod tests {
     #[test]
     fn a_queue_is_told_by_who_came_and_went() {
         let told = |before: Value, after: Value| lines(&before, &after, 9).0;
-        assert_eq!(told(json!([1, 2, 3, 4]), json!([3, 4, 5])), ["0: gone: 1", "1: gone: 2", "2: new: 5"]);
-        assert_eq!(told(json!([7, 1, 2, 3]), json!([7, 2, 3])), ["1: gone: 1"]);
+        assert_eq!(told(json!([1, 2, 3, 4]), json!([3, 4, 5])), ["0: removed: 1", "1: removed: 2", "2: new: 5"]);
+        assert_eq!(told(json!([7, 1, 2, 3]), json!([7, 2, 3])), ["1: removed: 1"]);
         assert_eq!(told(json!([1, 2, 3]), json!([1, 9, 2, 3])), ["1: new: 9"]);
         assert_eq!(told(json!([1, 2, 3]), json!([1, 8, 3])), ["1: 2 -> 8"]);
-        assert_eq!(told(json!([1, 2]), json!([])), ["0: gone: 1", "1: gone: 2"]);
+        assert_eq!(told(json!([1, 2]), json!([])), ["0: removed: 1", "1: removed: 2"]);
         assert_eq!(told(json!([]), json!([1])), ["0: new: 1"]);
-        assert_eq!(told(json!([5, 1, 1]), json!([1, 1, 5])), ["0: gone: 5", "2: new: 5"]);
+        assert_eq!(told(json!([5, 1, 1]), json!([1, 1, 5])), ["0: removed: 5", "2: new: 5"]);
     }
 }

@@ -45,7 +45,8 @@ fn a_required_check_bans_when_it_fails_and_evicts_nothing_while_it_is_unknown() 
 #[test]
 fn a_preferred_check_outranks_stickiness_and_stops_nothing() {
     let mut story = cluster(false);
-    assert_eq!(report(&mut story, "b", Some("no")).as_deref(), Some("a"));
+    assert_eq!(report(&mut story, "b", Some("no")), None, "the first placement waits for every result");
+    assert_eq!(report(&mut story, "a", Some("yes")).as_deref(), Some("a"));
     assert_eq!(report(&mut story, "b", Some("yes")).as_deref(), Some("a"));
     assert_eq!(report(&mut story, "a", Some("no")).as_deref(), Some("b"));
     assert_eq!(report(&mut story, "b", Some("no")).as_deref(), Some("b"));
