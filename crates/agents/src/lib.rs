@@ -28,6 +28,7 @@ pub mod manual;
 pub mod node_check;
 mod operation;
 pub mod process;
+pub mod provider;
 mod queue;
 mod reason;
 pub mod runner;

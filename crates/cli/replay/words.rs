@@ -85,6 +85,7 @@ pub(crate) fn input(input: &Input) -> String {
             format!("{name}: {}", result.as_ref().err().map_or("passes", String::as_str))
         }
         Input::HookFailed { text, .. } => text.clone(),
+        Input::Address(report) => format!("{report:?}"),
         Input::NotInstalled { number, reason } => format!("version {number} is not in effect: {reason}"),
         Input::ToPeer { node, payload } => format!("{} encrypted bytes for {node}", payload.len()),
         Input::ListChanged { id, result: Ok(_) } => format!("change {id} of the list of nodes can be, or was, written"),

@@ -83,7 +83,22 @@ pub fn digest(config: &Config) -> (u64, u64) {
             level.iter().for_each(|position| hash.number(*position as u64));
         }
     }
-    (hash.0, resources(&config.resources, &config.rules, &config.graph))
+    (hash.0, resources(&config.resources, &config.rules, &config.graph, &config.addressing))
+}
+
+/// Adds nothing for files without these words, so that they mean the same to an older daemon.
+fn addressing(hash: &mut Fnv, addressing: &crate::Addressing) {
+    for (id, provider) in &addressing.providers {
+        hash.texts([id.as_str(), &provider.word].into_iter());
+    }
+    for (port, group) in &addressing.probes {
+        hash.number(u64::from(*port));
+        hash.text(group.as_str());
+    }
+    for line in &addressing.anycast {
+        line.addresses.iter().for_each(|address| hash.text(&address.ip.to_string()));
+        hash.texts(line.checks.iter().map(|check| check.attribute.as_str()));
+    }
 }
 
 fn medium(hash: &mut Fnv, medium: &Medium) {
@@ -104,7 +119,7 @@ fn medium(hash: &mut Fnv, medium: &Medium) {
     }
 }
 
-fn resources(model: &ResourceModel, rules: &Rules, graph: &crate::Graph) -> u64 {
+fn resources(model: &ResourceModel, rules: &Rules, graph: &crate::Graph, reached: &crate::Addressing) -> u64 {
     let mut hash = Fnv::new();
     hash.byte(match model.auto_failback {
         AutoFailback::Off => 0,
@@ -131,6 +146,7 @@ fn resources(model: &ResourceModel, rules: &Rules, graph: &crate::Graph) -> u64 
         }
     }
     graph.failback_delay().into_iter().for_each(|delay| hash.span(delay));
+    addressing(&mut hash, reached);
     hash.0
 }
 

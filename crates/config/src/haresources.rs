@@ -1,6 +1,7 @@
 //! haresources: one logical line is one group.
 
 mod addresses;
+mod addressing;
 mod alias;
 mod builtin;
 mod check;
@@ -16,6 +17,7 @@ use crate::report::{Report, error, nearest, warning};
 use crate::secret::holds_secret;
 use crate::{Environment, Sources, quotes};
 pub(crate) use addresses::interface_missing;
+pub(crate) use addressing::anycast_id;
 use alloc::borrow::ToOwned;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
@@ -168,12 +170,20 @@ impl<'a> Reader<'a> {
         if lookalike(&agents, self.report) {
             return None;
         }
+        if self.is_anycast(first) {
+            self.add_anycast(first, rest);
+            return None;
+        }
         let preferred = self.preferred(first)?;
         let (aliases, rest): (Vec<Word<'_>>, Vec<Word<'_>>) =
             rest.iter().cloned().partition(|word| self.is_alias(word));
         let (observers, rest): (Vec<Word<'_>>, Vec<Word<'_>>) =
             rest.into_iter().partition(|word| self.is_observer(word));
+        let (addressing, rest): (Vec<Word<'_>>, Vec<Word<'_>>) =
+            rest.into_iter().partition(|word| self.is_addressing(word));
         let mut resources = Vec::from_iter(rest.is_empty().then(|| self.placeholder(&observers)).flatten());
+        // The word of each address, for the `assigned::` that follows it.
+        let mut addresses = Vec::new();
         if rest.is_empty() && resources.is_empty() {
             self.report.push(
                 error("empty-value", first.span.clone(), format!("nothing stands behind `{}`", first.text))
@@ -183,7 +193,10 @@ impl<'a> Reader<'a> {
         }
         for word in &rest {
             let before = self.report.complaints.len();
-            resources.extend(self.resource(word));
+            let resource = self.resource(word);
+            addresses
+                .extend(resource.iter().filter_map(|it| Some((word.span.start, it.id.clone(), it.address()?.clone()))));
+            resources.extend(resource);
             // What follows was meant as a part of it.
             let is_torn = |one: &crate::Complaint| one.code == "no-resource" || NATIVE.contains(&word.text);
             if self.report.complaints[before..].iter().any(is_torn) {
@@ -194,6 +207,7 @@ impl<'a> Reader<'a> {
         self.checks_something(&rest, &resources)?;
         self.add_alias(&id, &aliases);
         self.add_observers(&id, &observers);
+        self.add_addressing(&id, &addressing, &addresses);
         // A connection whose packet finds the address and no virtual server is refused, and lost.
         resources.sort_by_key(|resource| !self.runs_built_in(&resource.agent, &resource.args));
         Some(GroupSpec { id, preferred, resources })
@@ -397,7 +411,7 @@ impl<'a> Reader<'a> {
             return Some(AgentClass::Heartbeat);
         }
         let (before, behind) = agent.split_once([':', '=']).unwrap_or((agent, ""));
-        let is_keyword = ["check", "needs", "prefers", "notify"].contains(&before);
+        let is_keyword = ["check", "needs", "prefers", "notify", "assigned", "probe"].contains(&before);
         if !behind.is_empty() && (NATIVE.contains(&before) || is_keyword || exists(before)) {
             let title = format!("`::` stands between `{before}` and what it is told");
             let fix = if is_keyword { format!("{before}::{behind}") } else { agent.replace(['=', ':'], "::") };

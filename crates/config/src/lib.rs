@@ -8,6 +8,7 @@
 extern crate alloc;
 
 mod address;
+mod addressing;
 mod advice;
 mod asked;
 mod authkeys;
@@ -40,6 +41,7 @@ mod transition;
 mod tuning;
 mod value;
 
+pub use addressing::{Addressing, Anycast, Provider};
 pub use advice::{advice, place_of};
 pub(crate) use budget::slot_needs;
 pub use budget::{
@@ -82,9 +84,12 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
         file.witnesses.iter().map(|(name, _)| name.clone()).collect();
     let who = haresources::Nodes { all: &file.cluster.nodes, witnesses: &witnesses };
     let mut mounts = alloc::collections::BTreeMap::new();
-    let (mut groups, names, haresources::Observers { mut checks, hooks, .. }) =
+    let (mut groups, names, haresources::Observers { mut checks, hooks, mut addressing, .. }) =
         haresources::parse(sources, who, &file.defaults, environment, &mut mounts, &mut resources);
-    tuning::apply(&file.tunings, &mut groups, &mut checks, &mut main);
+    tuning::apply(&file.tunings, &mut groups, &mut checks, &mut addressing, &mut main);
+    for line in &mut addressing.anycast {
+        line.checks = checks.remove(&haresources::anycast_id(line.addresses[0].ip)).unwrap_or_default();
+    }
     let mut rules = Rules::default();
     let crm = sources.crm.as_deref().filter(|text| crm::runs_something(text));
     if let Some((text, model)) = crm.zip(model) {
@@ -95,6 +100,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
         rules = Rules::new(hearth_placement::read(text).0, crm_digest(text));
     }
     tuning::unchecked(&mut groups, &file.unchecked, sources.haresources.as_deref().unwrap_or(""), &mut main);
+    addressing.without_reset = addressing::without_reset(&file.reset_clients, &groups, &mut main);
     stateless::declare(&mut groups, &file.stateless, &mut main);
     stateless::declare_by_meta(&mut groups, rules.model(), &mut devices);
     let has_device = file.cluster.fencing.is_configured();
@@ -107,6 +113,10 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
         Graph::compile(rules.model()).with_checks(source.checks.clone()).with_failback_delay(file.failback_delay);
     if file.cluster.wire_version < 6 && (!source.checks.is_empty() || file.failback_delay.is_some()) {
         let title = "needs::, prefers:: and a delay of auto_failback need protocol version 6";
+        main.push(report::error("old-wire-version", None, title).help("upgrade all nodes, and remove `wire_version`"));
+    }
+    if file.cluster.wire_version < 6 && addressing.attribute_count() > 0 {
+        let title = "assigned::, probe:: and `everybody` need protocol version 6";
         main.push(report::error("old-wire-version", None, title).help("upgrade all nodes, and remove `wire_version`"));
     }
     let report = if rules.is_empty() { &mut resources } else { &mut devices };
@@ -122,6 +132,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     complaints.sort_by_key(|complaint| (complaint.file, complaint.span.as_ref().map(|span| span.start)));
     let failed = complaints.iter().any(|complaint| complaint.level == Level::Error);
     let resources = ResourceModel { groups, auto_failback: file.auto_failback, witnesses };
-    let config = Config { cluster: file.cluster, resources, rules, graph, source, failing, mounts, names, hooks, keys };
+    let cluster = file.cluster;
+    let config = Config { cluster, resources, rules, graph, source, failing, mounts, names, hooks, addressing, keys };
     Parsed { config: (!failed).then_some(config), complaints }
 }

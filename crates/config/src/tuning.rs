@@ -82,7 +82,13 @@ pub(crate) fn read(name: &Word<'_>, values: &[Word<'_>], report: &mut Report) ->
 }
 
 /// Applies the lines to the groups and checks of haresources. A line for one check outranks a line for several.
-pub(crate) fn apply(lines: &[Tuning], groups: &mut [GroupSpec], checks: &mut NodeChecks, report: &mut Report) {
+pub(crate) fn apply(
+    lines: &[Tuning],
+    groups: &mut [GroupSpec],
+    checks: &mut NodeChecks,
+    addressing: &mut crate::Addressing,
+    report: &mut Report,
+) {
     let mut ordered: Vec<&Tuning> = lines.iter().collect();
     // The default timeout follows the interval, so written timeouts come last.
     ordered.sort_by_key(|line| {
@@ -101,7 +107,10 @@ pub(crate) fn apply(lines: &[Tuning], groups: &mut [GroupSpec], checks: &mut Nod
             report.push(
                 error("duplicate-directive", span, format!("`{kind}` is set twice")).help("remove one of the two"),
             );
-        } else if line.tune_checks(checks, report) | line.tune_resources(groups) {
+        } else if line.tune_checks(checks, report)
+            | line.tune_resources(groups)
+            | line.tune_providers(addressing, report)
+        {
             continue;
         } else if let Some(subject) = line.subject.as_ref().filter(|_| !report.counts("unknown-resource")) {
             let what = if matches!(kind, "rise" | "fall") { "needs:: or prefers::" } else { "resource or check" };
@@ -135,6 +144,27 @@ impl Tuning {
                 Setting::Rise(count) => schedule.rise = count,
                 Setting::Fall(count) => schedule.fall = count,
             }
+        }
+        is_used
+    }
+
+    /// Returns true if the line concerns any `assigned::`.
+    fn tune_providers(&self, addressing: &mut crate::Addressing, report: &mut Report) -> bool {
+        let Some(subject) = &self.subject else { return false };
+        let mut is_used = false;
+        for provider in addressing.providers.values_mut().filter(|it| subject == "assigned" || it.word == *subject) {
+            match self.setting {
+                Setting::Interval(Some(time)) => provider.interval = time,
+                Setting::Interval(None) => {
+                    let wrong =
+                        error("bad-value", self.span.clone(), "the queries to a provider cannot be switched off");
+                    report.push(wrong.help("write a longer time instead"));
+                    return true;
+                }
+                Setting::Timeout(time) => provider.where_timeout = time,
+                Setting::Rise(_) | Setting::Fall(_) => return false,
+            }
+            is_used = true;
         }
         is_used
     }

@@ -41,6 +41,9 @@ pub struct Config {
     /// The programs of `notify::`. They are local, and no part of the digest.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub hooks: BTreeMap<hearth_types::GroupId, Vec<Hook>>,
+    /// How clients reach the virtual IPs, and how they learn of a move.
+    #[serde(default, skip_serializing_if = "crate::Addressing::is_default")]
+    pub addressing: crate::Addressing,
     /// authkeys. Never serialised: whatever is written down of a node is read by others than those who may sign.
     #[serde(skip)]
     pub keys: Keys,

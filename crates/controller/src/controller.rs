@@ -85,6 +85,12 @@ impl Controller {
         self.node.cluster.ledger().record()
     }
 
+    /// Returns which addresses this node serves. Takes time in proportion to the number of resources, so a driver calls it
+    /// only after an output for which [`crate::AddressDuties::may_change_with`] holds.
+    pub fn address_duties(&self) -> crate::AddressDuties {
+        self.node.resources.address_duties(&self.node.cluster)
+    }
+
     /// How often a heartbeat is due.
     pub fn keepalive(&self) -> Duration {
         self.node.cluster.config().cluster.timing.keepalive

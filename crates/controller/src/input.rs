@@ -280,6 +280,8 @@ pub enum Input {
         /// The call and the reason.
         text: String,
     },
+    /// A result of the driver's work on [`crate::Controller::address_duties`].
+    Address(crate::AddressReport),
 }
 
 /// Carrier of an interface.

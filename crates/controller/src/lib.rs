@@ -55,5 +55,6 @@ pub use lease::disk_claim::{TiebreakerOrder, TiebreakerSeen};
 pub use lease::fence_slot::{SlotOrder, SlotSeen};
 pub use lease::repeater::Repeater;
 pub use output::Output;
+pub use resources::addressing::{AddressDuties, AddressReport, AddressRole, ProviderState};
 pub use resources::hooks::{HookState, Notification};
 pub use start::{Start, StartError, TimerKind};

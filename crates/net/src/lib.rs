@@ -16,6 +16,7 @@ pub mod icmp;
 pub mod link;
 pub mod mirror;
 pub mod netlink;
+pub mod tcp;
 pub mod watch;
 
 mod onlink;
@@ -37,6 +38,6 @@ pub use mirror::Mirror;
 pub(crate) use netlink::Netlink as Socket;
 pub use packet::checksum;
 pub use relay::Relay;
-pub use rules::{Cut, octets};
+pub use rules::{Cut, PortGuard, octets};
 pub use source::SourceSelector;
 pub use watch::{Loss, NetEvent, Watch};

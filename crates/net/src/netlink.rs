@@ -281,6 +281,28 @@ impl Netlink {
         refused.map_or(Ok(()), Err)
     }
 
+    /// Reads a long list without storing it, and calls `found` with the body of each entry. Entries that change meanwhile
+    /// may be missed.
+    pub fn stream(&self, kind: u16, header: &[u8], mut found: impl FnMut(&[u8])) -> io::Result<()> {
+        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let (sequence, mut builder) = (self.sequence(), Builder::default());
+        builder.message(kind, REQUEST | DUMP, sequence, header, |_| {});
+        self.send(builder.bytes())?;
+        loop {
+            let messages = self.receive()?;
+            if messages.is_empty() {
+                self.wait(Instant::now() + PATIENCE)?;
+            }
+            for message in messages.iter().filter(|message| message.sequence == sequence) {
+                match message.error() {
+                    Some(0) => return Ok(()),
+                    Some(code) => return Err(io::Error::from_raw_os_error(-code)),
+                    None => found(&message.body),
+                }
+            }
+        }
+    }
+
     /// Reads a list, again if it changed meanwhile.
     pub fn dump(&self, kind: u16, header: &[u8], body: impl Fn(&mut Builder)) -> io::Result<Vec<Received>> {
         let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);

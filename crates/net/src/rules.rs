@@ -40,6 +40,7 @@
 //! machine must learn from it. It is never answered, because `out` drops by sender.
 
 mod cut;
+mod port;
 pub mod relay;
 mod rule;
 
@@ -50,6 +51,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 pub use cut::Cut;
+pub use port::PortGuard;
 
 pub const TABLE: &str = "hearth";
 pub const OWNER_PERSIST: u32 = 0x2 | 0x4;
@@ -132,13 +134,16 @@ pub fn octets(ip: IpAddr) -> Vec<u8> {
 pub struct Batch {
     builder: Builder,
     table: String,
+    /// nfgenmsg of the table's family.
+    family: [u8; 4],
     first: u32,
     what: Vec<String>,
 }
 
 impl Batch {
     pub fn new(table: &str, first: u32) -> Batch {
-        let mut batch = Batch { builder: Builder::default(), table: table.to_owned(), first, what: Vec::new() };
+        let mut batch =
+            Batch { builder: Builder::default(), table: table.to_owned(), family: NETDEV, first, what: Vec::new() };
         batch.builder.message(BEGIN, REQUEST, 0, &[0, 0, 0, 10], |_| {});
         batch
     }
@@ -153,7 +158,7 @@ impl Batch {
         let sequence = self.first + self.what.len() as u32;
         self.what.push(what);
         let table = self.table.clone();
-        self.builder.message(kind, REQUEST | ACK | flags, sequence, &NETDEV, |message| {
+        self.builder.message(kind, REQUEST | ACK | flags, sequence, &self.family, |message| {
             message.text(TABLE_NAME, &table);
             body(message);
         });

@@ -6,6 +6,7 @@
 mod hearing;
 mod obey;
 
+use crate::addresses::{LeaseEnd, ListInbox};
 use crate::clock;
 use crate::gatekeeper::Gatekeeper;
 use crate::hidden;
@@ -21,7 +22,7 @@ use crate::voice::{SharedVoice, Voice};
 use crate::volatile::LeaseFile;
 use crate::waiting::Waiting;
 use crate::watchdog::WatchdogThread;
-use hearth_controller::{Controller, Input, Next, Output, PersistBarrier, Precedence};
+use hearth_controller::{AddressDuties, Controller, Input, Next, Output, PersistBarrier, Precedence};
 use hearth_types::Timestamp;
 use std::collections::VecDeque;
 use std::os::fd::AsFd;
@@ -57,6 +58,8 @@ pub(crate) struct Core {
     pub(crate) persists: mpsc::Sender<Persist>,
     pub(crate) priority: Priority,
     pub(crate) recorder: Option<Recorder>,
+    pub(crate) client_lists: ListInbox,
+    pub(crate) lease_end: LeaseEnd,
 }
 
 pub(crate) struct Loop {
@@ -80,6 +83,10 @@ pub(crate) struct Loop {
     has_news: bool,
     /// Whether any medium is open, as the controller was told.
     listens: bool,
+    /// The duties that the main thread was last given.
+    duties: Option<AddressDuties>,
+    /// Whether they may have changed since.
+    are_duties_stale: bool,
     halted: bool,
 }
 
@@ -104,6 +111,8 @@ impl Loop {
             waiting: Waiting::new()?,
             has_news: false,
             listens: true,
+            duties: None,
+            are_duties_stale: true,
             halted: false,
         };
         let mut voice = this.core.voice.take();
@@ -128,6 +137,7 @@ impl Loop {
         }
         while !self.halted {
             self.feed_inputs();
+            self.publish_duties();
             let is_calm = |at: Timestamp| pace == Pace::Deciding && clock::now().since(at) > CALM;
             if self.stirred_at.is_none_or(is_calm) {
                 break;
@@ -135,7 +145,22 @@ impl Loop {
             self.wait()?;
             self.turn();
         }
+        self.publish_duties();
         Ok(())
+    }
+
+    /// Passes changed duties to the main thread. Computing them takes time, so the resting thread hands the loop over instead.
+    fn publish_duties(&mut self) {
+        if !self.are_duties_stale || !self.may_do(clock::now(), false) {
+            return;
+        }
+        self.are_duties_stale = false;
+        let duties = self.core.controller.address_duties();
+        if self.duties.as_ref() != Some(&duties) {
+            self.duties = Some(duties.clone());
+            // Fails only when the main thread has ended, which ends the daemon.
+            let _ = self.core.orders.send(ToMain::Duties(Box::new(duties)));
+        }
     }
 
     pub(crate) fn has_halted(&self) -> bool {
@@ -217,11 +242,12 @@ impl Loop {
     }
 
     fn take(&mut self, news: News) {
-        if !matches!(news, News::Input(_)) && !self.may_do(clock::now(), false) {
+        if !matches!(news, News::Input(_) | News::ClientList(_)) && !self.may_do(clock::now(), false) {
             return self.put_off.push_back(news);
         }
         match news {
             News::Input(input) => self.feed(*input),
+            News::ClientList(bytes) => self.core.voice.take().send_client_list(self.core.peers.local().clone(), bytes),
             News::Interfaces => {
                 self.core.voice.take().mend(true);
                 self.core.gate.interfaces_changed();

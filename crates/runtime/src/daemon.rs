@@ -1,5 +1,6 @@
 //! One run of the daemon: opens everything, connects the threads, ends in order.
 
+use crate::addresses::{LeaseEnd, ListInbox};
 use crate::clock;
 use crate::core_loop::Core;
 use crate::gatekeeper::Gatekeeper;
@@ -93,6 +94,7 @@ pub fn run(
     let realtime = config.cluster.realtime.then_some(config.cluster.rtprio);
     urgent::here(realtime);
     let persists = store(storage, post.clone(), realtime).map_err(machine("no thread can be started"))?;
+    let shared = (ListInbox::new().map_err(machine("threads cannot be connected"))?, LeaseEnd::default());
     let core = Core {
         controller,
         voice: SharedVoice::new(Media::new(&config.cluster.media), ring, config.cluster.timing),
@@ -106,6 +108,8 @@ pub fn run(
         persists,
         priority: Priority::new(realtime),
         recorder,
+        client_lists: shared.0.clone(),
+        lease_end: shared.1.clone(),
     };
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -114,7 +118,7 @@ pub fn run(
         .build()
         .map_err(machine("the runtime cannot be made"))?;
     let ended = runtime.block_on(async {
-        let main = Main::start(config, (log, history), folders, (node, version), post, agent)
+        let main = Main::start(config, (log, history), folders, (node, version), post, agent, shared)
             .map_err(machine("the network cannot be watched"))?;
         let (done, finished) = tokio::sync::oneshot::channel();
         std::thread::Builder::new()

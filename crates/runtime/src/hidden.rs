@@ -1,7 +1,7 @@
 //! Names with passwords in them, as far as this daemon knows any: what it tells people or logs has stars there.
 
 use hearth_config::{Config, Hidden, Secrets};
-use hearth_controller::Input;
+use hearth_controller::{AddressReport, Input, ProviderState};
 use hearth_types::OpOutcome;
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -78,6 +78,12 @@ pub(crate) fn mask_output(input: &mut Input) {
         }
         Input::FenceFinished { result: Ok(text) | Err(text), .. }
         | Input::AlertFinished { result: Ok(text) | Err(text), .. } => mask(text),
+        Input::Address(AddressReport::Anycast { reason: Some(text), .. })
+        | Input::Address(AddressReport::Provider {
+            state:
+                ProviderState::Standby(Some(text)) | ProviderState::Waiting(Some(text)) | ProviderState::Unknown(text),
+            ..
+        }) => mask(text),
         _ => {}
     }
 }

@@ -14,6 +14,7 @@
 #[path = "../../../tests/tables/table.rs"]
 mod table;
 
+mod addresses;
 mod alerts;
 pub mod clock;
 mod control;

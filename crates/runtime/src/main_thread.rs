@@ -1,5 +1,6 @@
 //! The main thread: does what the core loop leaves to it, reads changed files, and answers people.
 
+use crate::addresses::{Addresses, LeaseEnd, ListInbox};
 use crate::alerts::Alerts;
 use crate::control::{self, Askers, MainRequest};
 use crate::deploy::{Deploy, config_files};
@@ -38,6 +39,7 @@ const CLOCK_STEP_MS: u64 = 500;
 
 /// The main thread's share.
 pub(crate) struct Main {
+    addresses: Addresses,
     alerts: Alerts,
     hooks: Hooks,
     checks: NodeChecks,
@@ -75,6 +77,7 @@ impl Main {
         (node, version): (Option<String>, &str),
         post: Post,
         agent: Arc<AddressAgent>,
+        (client_lists, lease_end): (ListInbox, LeaseEnd),
     ) -> io::Result<Main> {
         let realtime = config.cluster.realtime.then_some(config.cluster.rtprio);
         let mut network = Network::start(post.clone(), agent.clone(), realtime)?;
@@ -99,6 +102,7 @@ impl Main {
         let alerts = Alerts::new(version, &scripts(&config, &folders), post.clone());
         let fence_timeouts = read_fence_timeouts(&config, &post);
         Ok(Main {
+            addresses: Addresses::start(scripts(&config, &folders), post.clone(), &client_lists, lease_end)?,
             alerts,
             hooks: Hooks::start(&folders.run, post.clone()),
             checks: NodeChecks::new(scripts(&config, &folders), post.clone()),
@@ -156,6 +160,7 @@ impl Main {
                         match order {
                             ToMain::Output(output) => reason = self.obey(*output).or(reason),
                             ToMain::GivesUp(ips) => self.agent.give_up_soon(&ips),
+                            ToMain::Duties(duties) => self.addresses.on_duties(&self.config, *duties),
                             ToMain::LastWords(what, done) => {
                                 tracing::error!("this machine resets itself now: {what} has not stopped");
                                 self.history.sync(done);
@@ -203,7 +208,10 @@ impl Main {
     /// Does what the core loop leaves to this one; the reason if it is the last.
     fn obey(&mut self, output: Output) -> Option<String> {
         match output {
-            Output::StartOp(request) => self.ops.start(request),
+            Output::StartOp(request) => {
+                self.addresses.on_operation(&request);
+                self.ops.start(request);
+            }
             Output::CancelOp(id) => self.ops.cancel(id),
             Output::Fence { id, device, node: target, task, timeout, heard_at } if device.kind == FenceKind::Disk => {
                 self.slots.pill(Pill { id, target, task, timeout, heard_at });
@@ -349,6 +357,7 @@ impl Main {
         self.ops.use_agents(agents(&fresh.config, &self.folders, &self.agent, &self.post));
         self.alerts.reconfigure(&fresh.config.cluster.alerts, &scripts(&fresh.config, &self.folders));
         self.checks.reconfigure(scripts(&fresh.config, &self.folders));
+        self.addresses.reconfigure(&fresh.config, scripts(&fresh.config, &self.folders));
         self.manuals.retain(&fresh.config.cluster.fencing.devices);
         self.ops.joining().retain(&fresh.config.cluster.fencing.devices);
         self.pings.abort();

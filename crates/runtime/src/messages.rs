@@ -3,7 +3,7 @@
 use crate::media::Ready;
 use crate::self_fence::Trigger;
 use hearth_config::Config;
-use hearth_controller::{Draft, Input, Output, Precedence, Review};
+use hearth_controller::{AddressDuties, Draft, Input, Output, Precedence, Review};
 use hearth_net::Gate;
 use hearth_wire::KeyRing;
 use std::collections::BTreeSet;
@@ -19,6 +19,8 @@ pub(crate) enum ToMain {
     Output(Box<Output>),
     /// These addresses are stopped next, one right after the other.
     GivesUp(Vec<IpAddr>),
+    /// The duties have changed.
+    Duties(Box<AddressDuties>),
     /// The machine is about to reset itself, for it cannot stop these: logs it, and then drops the end of a channel.
     LastWords(String, mpsc::Sender<()>),
 }
@@ -72,6 +74,8 @@ pub(crate) struct MayReload {
 /// To the core loop.
 pub(crate) enum News {
     Input(Box<Input>),
+    /// A part of this node's connection list, for all peers.
+    ClientList(Vec<u8>),
     /// Interfaces came, went, or changed their names.
     Interfaces,
     /// Whether good files would harm what runs; the answer is one line each.

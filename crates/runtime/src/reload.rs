@@ -339,6 +339,13 @@ pub(crate) fn changes(old: &Config, new: &Config, review: &Review) -> Vec<String
     if old.hooks != new.hooks {
         changed.push("haresources: notify::".to_owned());
     }
+    if old.addressing.without_reset != new.addressing.without_reset {
+        changed.push("ha.cf: reset_clients".to_owned());
+    }
+    let (was, is) = (&old.addressing, &new.addressing);
+    if (&was.providers, &was.probes, &was.anycast) != (&is.providers, &is.probes, &is.anycast) {
+        changed.push("haresources: assigned::, probe:: or everybody".to_owned());
+    }
     if old.keys != new.keys {
         changed.push("authkeys".to_owned());
     }

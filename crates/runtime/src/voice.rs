@@ -5,8 +5,8 @@ use crate::media::{Change, Media};
 use crate::sealed::Sealed;
 use hearth_config::Timing;
 use hearth_controller::Repeater;
-use hearth_types::{LinkId, Timestamp};
-use hearth_wire::{KeyRing, Message};
+use hearth_types::{Incarnation, LinkId, NodeName, Timestamp};
+use hearth_wire::{KeyRing, Message, Segment};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 pub(crate) struct Voice {
@@ -35,6 +35,24 @@ impl SharedVoice {
     }
 }
 
+/// Wraps a part of the connection list in a segment that belongs to no channel.
+pub(crate) fn list_segment(from: NodeName, bytes: Vec<u8>) -> Segment {
+    Segment {
+        from,
+        incarnation: Incarnation::default(),
+        to: NodeName::new(crate::addresses::LIST_RECIPIENT),
+        to_incarnation: Incarnation::default(),
+        number: 0,
+        acknowledged: 0,
+        last: true,
+        bytes,
+        session: 0,
+        to_session: None,
+        ask: false,
+        mark: None,
+    }
+}
+
 impl Voice {
     /// Sends what the controller says.
     pub(crate) fn say(&mut self, link: LinkId, version: u8, message: &Message) {
@@ -45,6 +63,14 @@ impl Voice {
             return;
         }
         self.send(now, link, version, message);
+    }
+
+    /// Sends a part of the connection list over every network path, but over no serial line or disk.
+    pub(crate) fn send_client_list(&mut self, from: NodeName, bytes: Vec<u8>) {
+        let (now, message) = (clock::now(), Message::Segment(Arc::new(list_segment(from, bytes))));
+        for link in self.media.network_links() {
+            self.send(now, link, hearth_wire::OLDEST_VERSION, &message);
+        }
     }
 
     /// Sends the last heartbeat again if the next one is overdue (R-MEM-10); when to look next.

@@ -321,6 +321,7 @@ impl Layout {
             mounts: Default::default(),
             names: Default::default(),
             hooks: Default::default(),
+            addressing: Default::default(),
             keys: Keys { signing: 1, keys: BTreeMap::new() },
         };
         let Some(file) = self.crm.get(variant) else { return config };

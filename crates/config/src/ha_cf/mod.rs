@@ -41,6 +41,7 @@ pub(crate) struct File {
     pub(crate) failback_delay: Option<Duration>,
     pub(crate) tunings: Vec<tuning::Tuning>,
     pub(crate) unchecked: Vec<(String, bool, Range<usize>)>,
+    pub(crate) reset_clients: Vec<crate::addressing::ResetLine>,
     /// The resources that `stateless` names, each with its location.
     pub(crate) stateless: Vec<(String, Range<usize>)>,
     /// What follows when something fails, in the order of the lines.
@@ -218,6 +219,7 @@ fn blank(local: NodeName) -> File {
         failback_delay: None,
         tunings: Vec::new(),
         unchecked: Vec::new(),
+        reset_clients: Vec::new(),
         stateless: Vec::new(),
         failing: Vec::new(),
         times: BTreeMap::new(),
@@ -377,6 +379,7 @@ impl Reader<'_> {
             "auto_failback" | "gate" | "unfenced_takeover" | "wait_for_all" | "realtime" | "wire_check" => {
                 self.switch(name, value, list)
             }
+            "reset_clients" => self.reset_clients(value, &rest[1..]),
             "stateless" => self.file.stateless.extend(rest.iter().map(|it| (it.text.to_owned(), it.span.clone()))),
             "tiebreaker" => self.tiebreaker(value, rest),
             "rtprio" | "debug" => match (name.text, value.text.parse::<u8>()) {

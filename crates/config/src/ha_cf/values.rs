@@ -201,6 +201,14 @@ impl Reader<'_> {
         }
     }
 
+    /// `reset_clients yes|no [ADDRESS...]`.
+    pub(super) fn reset_clients(&mut self, value: &Word<'_>, addresses: &[Word<'_>]) {
+        let Some(is_on) = boolean(value.text) else { return self.bad(value, "write yes or no") };
+        let named = addresses.iter().map(|word| Some((word.text.to_owned(), word.span.clone())));
+        let subjects = named.chain(addresses.is_empty().then_some(None));
+        self.file.reset_clients.extend(subjects.map(|subject| crate::addressing::ResetLine { is_on, subject }));
+    }
+
     /// `auto_failback on TIME`.
     pub(super) fn failback_delay(&mut self, value: &Word<'_>, time: &[Word<'_>]) {
         let text = time.iter().map(|word| word.text).collect::<Vec<_>>().join(" ");

@@ -25,10 +25,11 @@ const CHECKS_MAX: usize = 40;
 pub(crate) struct Observers {
     pub(crate) checks: NodeChecks,
     pub(crate) hooks: BTreeMap<GroupId, Vec<Hook>>,
+    pub(crate) addressing: crate::Addressing,
     names: BTreeSet<String>,
 }
 
-fn keyword<'a>(word: &Word<'a>) -> &'a str {
+pub(super) fn keyword<'a>(word: &Word<'a>) -> &'a str {
     word.text.split_once("::").map_or("", |(keyword, _)| keyword)
 }
 
@@ -113,7 +114,7 @@ impl Reader<'_> {
         self.report.push(wrong);
     }
 
-    fn warn_of_missing_program(&mut self, word: &Word<'_>, program: &str) {
+    pub(super) fn warn_of_missing_program(&mut self, word: &Word<'_>, program: &str) {
         let is_checked = self.is_able && program.starts_with('/');
         if let Some(why) = is_checked.then(|| self.environment.not_a_program(program)).flatten() {
             let told = warning("no-program", word.span.clone(), format!("{program} cannot be run on this node: {why}"));

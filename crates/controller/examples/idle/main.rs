@@ -297,6 +297,7 @@ fn config(local: usize, count: usize) -> Config {
         mounts: Default::default(),
         names: Default::default(),
         hooks: Default::default(),
+        addressing: Default::default(),
         keys: Keys { signing: 1, keys: BTreeMap::new() },
     }
 }

@@ -228,6 +228,7 @@ impl Node {
             Input::HookFailed { program, text } => {
                 report_hook_failure(&mut self.fx, &self.cluster, now, &program, text)
             }
+            Input::Address(report) => self.resources.on_address_report(&self.cluster, &mut self.fx, now, report),
             Input::ListChanged { id, result } => {
                 self.rewriting.take_file_written(&self.cluster, &mut self.fx, now, id, &result);
                 self.node_changes.take_list_changed(&self.cluster, &mut self.agreement, id, result);
@@ -366,6 +367,7 @@ impl Node {
             self.run_executor(now);
             self.lease.report(&mut self.cluster, &mut self.agreement, &mut self.resources, now);
             self.resources.follow_node_checks(&self.cluster, &mut self.fx, now);
+            self.resources.follow_address_reports(&self.cluster, now);
             self.resources.attributes_mut().tell_attributes(&mut self.cluster, &mut self.agreement, now);
             self.update_record(now);
             self.answer_orders(now);

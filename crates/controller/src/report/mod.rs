@@ -1,5 +1,6 @@
 //! The state for people: what `hearth status` shows and `hearth why` explains.
 
+mod addressing;
 mod answers;
 pub(crate) mod groups;
 mod health;
@@ -103,7 +104,9 @@ impl View<'_> {
             groups,
             ..Status::default()
         };
-        let Headline { health, service, details, .. } = self.summary(now, &status, &plan);
+        let findings = addressing::review(self.cluster, &mut status);
+        let Headline { health, service, details, .. } =
+            addressing::add_findings(self.summary(now, &status, &plan), findings);
         status.health = health.to_owned();
         status.summary = details.iter().fold(service.clone(), |text, sentence| format!("{text} {sentence}"));
         status.internal = InternalStatus {

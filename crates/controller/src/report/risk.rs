@@ -69,6 +69,7 @@ impl View<'_> {
         };
         match wanted[..] {
             [] if has_disabled => "No group is enabled".to_owned(),
+            [] if !self.cluster.config().addressing.anycast.is_empty() => "Only anycast is configured".to_owned(),
             [] => "No group is configured".to_owned(),
             [group] => {
                 format!("{} {is} running on {}{when}", group.label(), group.node.as_deref().unwrap_or("this node"))

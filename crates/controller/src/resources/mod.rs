@@ -1,6 +1,7 @@
 //! This node's executor: what it is told, and what becomes of its orders.
 
 mod addresses;
+pub(crate) mod addressing;
 pub(crate) mod adoption;
 pub(crate) mod copies;
 pub(crate) mod hooks;
@@ -65,6 +66,9 @@ pub(crate) struct Resources {
     /// The state that the hooks of each group were last told.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     hook_states: BTreeMap<hearth_types::GroupId, hooks::HookState>,
+    /// The node attributes that follow from the driver's reports on addresses.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    address_attributes: BTreeMap<String, Option<String>>,
 }
 
 /// Read access for the other parts.
@@ -161,6 +165,7 @@ impl Resources {
             without_quorum_at: None,
             node_checks: Default::default(),
             hook_states: BTreeMap::new(),
+            address_attributes: BTreeMap::new(),
         }
     }
 }

@@ -61,6 +61,7 @@ fn place(input: &Input) -> usize {
         Input::ToPeer { .. } => 42,
         Input::CheckResult { .. } => 43,
         Input::HookFailed { .. } => 44,
+        Input::Address(_) => 45,
     }
 }
 
@@ -182,13 +183,17 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
 }
 
 /// The inputs of `hearth apply`, checks and hooks, which follow those of [`kinds`].
-fn apply_kinds(reason: String, number: u64, payload: Vec<u8>) -> [Input; 5] {
+fn apply_kinds(reason: String, number: u64, payload: Vec<u8>) -> [Input; 6] {
     let config = hearth_config::Config { keys: Default::default(), ..crate::pair::config("a", "200ms") };
     [
         Input::Installed { config: Box::new(config), precedence: hearth_controller::Precedence::Over(number) },
         Input::NotInstalled { number, reason: reason.clone() },
         Input::ToPeer { node: "b".into(), payload },
         Input::CheckResult { name: "needs::x".into(), result: Err(reason.clone()) },
+        Input::Address(hearth_controller::AddressReport::Provider {
+            ip: [10, 0, 0, 9].into(),
+            state: hearth_controller::ProviderState::Unknown(reason.clone()),
+        }),
         Input::HookFailed { program: "/x".into(), text: reason },
     ]
 }

@@ -30,6 +30,11 @@ impl Loop {
     fn on_packet(&mut self, ring: &KeyRing, arrival: Arrival<'_>) {
         let (size, received_at) = (arrival.bytes.len() as u32, arrival.received_at);
         match ring.open(arrival.bytes) {
+            Ok((_, Message::Segment(segment))) if segment.to.as_str() == crate::addresses::LIST_RECIPIENT => {
+                if segment.from != *self.core.peers.local() {
+                    self.core.client_lists.deliver(&segment.bytes);
+                }
+            }
             // On a network all hear what is for one: the others do not wake for it.
             Ok((_, Message::Segment(segment))) if segment.to != *self.core.peers.local() => {}
             Ok((named, message)) => {

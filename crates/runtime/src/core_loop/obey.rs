@@ -5,7 +5,7 @@ use crate::hidden;
 use crate::messages::{Persist, ToMain};
 use crate::recorder::Recorder;
 use hearth_control::Request;
-use hearth_controller::{Input, Output};
+use hearth_controller::{AddressDuties, Input, Output};
 use hearth_types::{OpAction, Timestamp};
 use std::net::IpAddr;
 use std::sync::mpsc;
@@ -38,6 +38,7 @@ impl Loop {
         if let Some((recorder, input)) = self.core.recorder.as_mut().zip(noted) {
             recorder.note(now, input, &out);
         }
+        self.are_duties_stale |= out.iter().any(AddressDuties::may_change_with);
         self.core.gate.foresee(&out);
         for output in out.drain(..) {
             if let Output::Persist { ticket, state, log } = output {
@@ -55,6 +56,7 @@ impl Loop {
         match output {
             Output::Send { link, version, message } => self.core.voice.take().say(link, version, &message),
             Output::GateTick { resources, decided_at, hold } => {
+                self.core.lease_end.set(decided_at + hold);
                 self.inputs.extend(self.core.gate.tick(&resources, decided_at + hold));
             }
             Output::RenewLifetime { resources, lifetime, not_after } => {

@@ -206,6 +206,12 @@ impl Media {
         }
     }
 
+    /// Returns the links that are neither a serial line nor a disk.
+    pub(crate) fn network_links(&self) -> Vec<LinkId> {
+        let ports = self.ports.iter().filter(|port| matches!(port.open, Some(Wire::Udp(_))));
+        ports.flat_map(|port| &port.lanes).map(|lane| lane.link).collect()
+    }
+
     /// The number that packets on that line carry.
     pub(crate) fn path_of(&self, link: LinkId) -> LinkId {
         let mut lanes = self.ports.iter().flat_map(|port| &port.lanes);

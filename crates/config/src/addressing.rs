@@ -1,0 +1,106 @@
+//! How clients reach virtual IPs other than by ARP, and how they learn of a move.
+
+use crate::report::{Report, error};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::net::IpAddr;
+use core::ops::Range;
+use core::time::Duration;
+use hearth_graph::NodeCheck;
+use hearth_types::{AddressSpec, GroupId, GroupSpec, ResourceId};
+use serde::{Deserialize, Serialize};
+
+/// The settings of `reset_clients`, `assigned::`, `probe::` and `everybody`. Each node obeys its own files.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Addressing {
+    /// The virtual IPs whose clients are not reset after a move.
+    pub without_reset: BTreeSet<ResourceId>,
+    /// The providers, by the virtual IP that each one assigns.
+    pub providers: BTreeMap<ResourceId, Provider>,
+    /// The probe ports, each with the group that must be running.
+    pub probes: BTreeMap<u16, GroupId>,
+    /// The lines that start with `everybody`.
+    pub anycast: Vec<Anycast>,
+}
+
+impl Addressing {
+    /// Returns true if nothing differs from the defaults.
+    pub fn is_default(&self) -> bool {
+        *self == Addressing::default()
+    }
+
+    /// Returns the addresses of all `everybody` lines.
+    pub fn anycast_addresses(&self) -> impl Iterator<Item = IpAddr> {
+        self.anycast.iter().flat_map(|line| &line.addresses).map(|address| address.ip)
+    }
+
+    /// Returns the number of providers, probe ports and anycast addresses. Each has a node attribute.
+    pub fn attribute_count(&self) -> usize {
+        self.providers.len() + self.probes.len() + self.anycast_addresses().count()
+    }
+}
+
+/// The program that tells a provider where to send the packets for one virtual IP.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Provider {
+    /// The whole word of haresources.
+    pub word: String,
+    /// The virtual IP.
+    pub address: AddressSpec,
+    /// A full path, the name of a script in resource.d, or `ocf:PROVIDER:TYPE`.
+    pub program: String,
+    /// The arguments that precede the subcommand, or the parameters of an OCF agent.
+    pub args: Vec<String>,
+    /// The longest time between two queries on the owner.
+    pub interval: Duration,
+    /// The longest time of a `where`.
+    pub where_timeout: Duration,
+    /// The longest time of a `take`, and the time after which one that had no effect is repeated.
+    pub take_timeout: Duration,
+}
+
+impl Provider {
+    /// Returns the time between two queries on a standby node: an hour by default.
+    pub fn standby_interval(&self) -> Duration {
+        self.interval.saturating_mul(60)
+    }
+}
+
+/// Addresses that every node has while its checks pass.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Anycast {
+    /// The addresses, all on `lo`.
+    pub addresses: Vec<AddressSpec>,
+    /// The checks of `needs::`.
+    pub checks: Vec<NodeCheck>,
+}
+
+/// One `reset_clients` line of ha.cf.
+pub(crate) struct ResetLine {
+    pub(crate) is_on: bool,
+    /// The virtual IP as written, with its location. `None` means all.
+    pub(crate) subject: Option<(String, Range<usize>)>,
+}
+
+/// Returns the virtual IPs whose clients are not reset. A line that names an address outranks one that does not.
+pub(crate) fn without_reset(lines: &[ResetLine], groups: &[GroupSpec], report: &mut Report) -> BTreeSet<ResourceId> {
+    let addresses = || groups.iter().flat_map(|it| &it.resources).filter_map(|it| Some((&it.id, it.address()?.ip)));
+    let is_on = lines.iter().rfind(|line| line.subject.is_none()).is_none_or(|line| line.is_on);
+    let mut off: BTreeSet<ResourceId> = addresses().filter(|_| !is_on).map(|(id, _)| id.clone()).collect();
+    for (is_on, (name, span)) in lines.iter().filter_map(|line| Some((line.is_on, line.subject.as_ref()?))) {
+        match addresses().find(|(id, ip)| id.as_str() == name || name.parse() == Ok(*ip)) {
+            Some((id, _)) if is_on => drop(off.remove(id)),
+            Some((id, _)) => drop(off.insert(id.clone())),
+            None => {
+                let ips: Vec<String> = addresses().map(|(_, ip)| ip.to_string()).collect();
+                let wrong = error("unknown-resource", span.clone(), format!("no group has the virtual IP `{name}`"));
+                let wrong = wrong.help("write the address, or the name of its resource");
+                report.push(wrong.nearest(name, ips.iter().map(String::as_str)));
+            }
+        }
+    }
+    off
+}

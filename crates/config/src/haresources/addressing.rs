@@ -1,0 +1,144 @@
+//! `assigned::`, `probe::` and lines that start with `everybody`: the ways to reach an address other than ARP.
+
+use super::Reader;
+use super::observers::keyword;
+use crate::lex::Word;
+use crate::report::{error, warning};
+use crate::{Anycast, Provider};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::time::Duration;
+use hearth_types::{AddressSpec, GroupId, NodeName, ResourceId, ResourceSpec, ScriptName};
+
+const ASSIGNED: &str = "assigned";
+const PROBE: &str = "probe";
+const EVERYBODY: &str = "everybody";
+/// The most providers, probe ports and anycast addresses together. Each may have an attribute on every node.
+const ATTRIBUTES_MAX: usize = 64;
+/// Providers limit the rate of requests, so the owner queries them less often than it monitors resources.
+const PROVIDER_INTERVAL: Duration = Duration::from_secs(60);
+
+impl Reader<'_> {
+    /// Returns true for `assigned::` and `probe::`. A site's own script with such a name is still a resource.
+    pub(super) fn is_addressing(&self, word: &Word<'_>) -> bool {
+        let name = word.text.split("::").next().unwrap_or_default();
+        [ASSIGNED, PROBE].contains(&name) && self.environment.script(name).is_none()
+    }
+
+    /// Adds these words of a group. `addresses` holds its virtual IPs, each with the offset of its word.
+    pub(super) fn add_addressing(
+        &mut self,
+        group: &GroupId,
+        words: &[Word<'_>],
+        addresses: &[(usize, ResourceId, AddressSpec)],
+    ) {
+        for word in words {
+            if word.text.starts_with(PROBE) {
+                self.add_probe(group, word);
+            } else {
+                self.add_provider(word, addresses.iter().rfind(|(offset, ..)| *offset < word.span.start).cloned());
+            }
+            self.check_attribute_count(word);
+        }
+    }
+
+    fn add_probe(&mut self, group: &GroupId, word: &Word<'_>) {
+        let port = word.text.split_once("::").and_then(|(_, port)| port.parse::<u16>().ok()).filter(|port| *port > 0);
+        let (title, help) = match port {
+            None => ("`probe::` needs one TCP port from 1 to 65535".to_string(), "write: probe::61000"),
+            Some(port) if self.observers.addressing.probes.insert(port, group.clone()).is_some() => {
+                (format!("the probe port {port} is used twice"), "give each group a port of its own")
+            }
+            Some(_) => return,
+        };
+        self.report.push(error("bad-probe", word.span.clone(), title).help(help));
+    }
+
+    fn add_provider(&mut self, word: &Word<'_>, address: Option<(usize, ResourceId, AddressSpec)>) {
+        self.warn_of_secret(word);
+        let mut parts = word.text.split("::").skip(1).map(str::to_string);
+        let (name, args) = (parts.next().unwrap_or_default(), parts.collect::<Vec<String>>());
+        let mut refuse = |title: &str, help: &str| {
+            self.report.push(error("bad-assigned", word.span.clone(), title.to_string()).help(help.to_string()));
+        };
+        let is_agent = matches!(ScriptName::of(&name), ScriptName::Ocf { .. });
+        if name.is_empty() || (!name.starts_with('/') && !is_agent && name.contains(['/', ':'])) {
+            let help = "write hcloud, aws, azure, openstack, a full path or an OCF agent: assigned::hcloud";
+            return refuse("`assigned::` needs the program that calls the provider", help);
+        }
+        if is_agent && !args.iter().all(|arg| arg.split_once('=').is_some_and(|(name, _)| !name.is_empty())) {
+            return refuse("an OCF agent takes only named parameters", "write each one as NAME=VALUE");
+        }
+        let Some((_, id, address)) = address else {
+            return refuse("no virtual IP precedes this `assigned::`", "write it after the address that it concerns");
+        };
+        if self.observers.addressing.providers.contains_key(&id) {
+            return refuse(&format!("{} has two providers", address.ip), "write each one after its own address");
+        }
+        let program = if is_agent || name.starts_with('/') { name } else { format!("{ASSIGNED}-{name}") };
+        if program.starts_with('/') {
+            self.warn_of_missing_program(word, &program);
+        } else if self.is_able && self.environment.script(&program).is_none() {
+            let told = warning("no-program", word.span.clone(), format!("`{program}` is not installed on this node"));
+            let help = "Hearth ships assigned::hcloud, aws, azure and openstack; give another program by its full path";
+            self.report.push(told.label("the provider could not be told about this node").help(help));
+        }
+        let (where_timeout, take_timeout) = (self.defaults.timeouts.monitor, self.defaults.timeouts.start);
+        let (word, interval) = (word.text.to_string(), PROVIDER_INTERVAL);
+        let provider = Provider { word, address, program, args, interval, where_timeout, take_timeout };
+        self.observers.addressing.providers.insert(id, provider);
+    }
+
+    /// Returns true if a line starts with `everybody`, unless a node has that name.
+    pub(super) fn is_anycast(&self, first: &Word<'_>) -> bool {
+        first.text == EVERYBODY && !self.nodes.all.contains(&NodeName::new(EVERYBODY))
+    }
+
+    /// Reads an `everybody` line. Its checks are kept under the id of its first address until ha.cf has tuned them.
+    pub(super) fn add_anycast(&mut self, first: &Word<'_>, rest: &[Word<'_>]) {
+        let (checks, words): (Vec<Word<'_>>, Vec<Word<'_>>) =
+            rest.iter().cloned().partition(|word| self.is_observer(word) && keyword(word) == "needs");
+        let example = "write: everybody 192.0.2.54/32/lo needs::process:named; systemd should start the service";
+        let mut addresses = Vec::new();
+        for word in &words {
+            let is_address =
+                super::is_ipv4ish(word.text) || word.text.starts_with("IPaddr") || keyword(word) == "IPv6addr";
+            let resource = if is_address { self.resource(word) } else { None };
+            let title = match resource.as_ref().and_then(ResourceSpec::address) {
+                None if is_address && resource.is_none() => continue,
+                None => "an `everybody` line takes only addresses and `needs::`",
+                Some(address) if address.interface.as_deref() != Some("lo") => {
+                    "an anycast address must be on lo, or several nodes would answer ARP for it"
+                }
+                Some(address) if address.prefix != Some(if address.ip.is_ipv4() { 32 } else { 128 }) => {
+                    "an anycast address needs the prefix length 32, or 128 for IPv6"
+                }
+                Some(address) => {
+                    addresses.push(address.clone());
+                    continue;
+                }
+            };
+            self.report.push(error("bad-anycast", word.span.clone(), title).help(example));
+        }
+        if words.is_empty() {
+            self.report.push(error("bad-anycast", first.span.clone(), "this line has no address").help(example));
+        }
+        let Some(id) = addresses.first().map(|address| anycast_id(address.ip)) else { return };
+        self.add_observers(&id, &checks);
+        self.observers.addressing.anycast.push(Anycast { addresses, checks: Vec::new() });
+        self.check_attribute_count(first);
+    }
+
+    fn check_attribute_count(&mut self, word: &Word<'_>) {
+        if self.observers.addressing.attribute_count() > ATTRIBUTES_MAX && !self.report.counts("too-many-addresses") {
+            let title = format!("there are more than {ATTRIBUTES_MAX} providers, probe ports and anycast addresses");
+            self.report.push(error("too-many-addresses", word.span.clone(), title).help("remove some of them"));
+        }
+    }
+}
+
+/// Returns the key of the checks of an `everybody` line. No group has it, because it contains a blank.
+pub(crate) fn anycast_id(first: core::net::IpAddr) -> GroupId {
+    GroupId::from(format!("{EVERYBODY} {first}").as_str())
+}

@@ -1,0 +1,117 @@
+//! What status shows of providers, probe ports and anycast addresses. Their states are node attributes.
+
+use crate::cluster::Cluster;
+use crate::report::summary::{Headline, enumerate};
+use crate::resources::addressing::{anycast_attribute, probe_attribute, provider_attribute};
+use hearth_config::Provider;
+use hearth_control::{AttributeOf, GroupHealth, GroupView, Status};
+use std::net::IpAddr;
+
+/// A sentence for the headline, with the health that it allows at best.
+pub(super) struct Finding {
+    health: &'static str,
+    text: String,
+}
+
+fn attribute<'a>(status: &'a Status, node: &str, name: &str) -> Option<&'a str> {
+    let is_of_node = |of: &AttributeOf| matches!(of, AttributeOf::Run { node: holder } if holder == node);
+    status.attributes.iter().find(|it| it.name == name && is_of_node(&it.of)).map(|it| it.value.as_str())
+}
+
+fn online_nodes(status: &Status) -> impl Iterator<Item = &str> {
+    status.nodes.iter().filter(|node| node.online).map(|node| node.name.as_str())
+}
+
+/// Returns the findings, and marks each running group that clients cannot reach as still starting, which counts as an outage.
+pub(super) fn review(cluster: &Cluster, status: &mut Status) -> Vec<Finding> {
+    let addressing = &cluster.config().addressing;
+    let mut findings = Vec::new();
+    // The index of each unreachable group, with the reason.
+    let mut unreachable = Vec::new();
+    let running = |is_wanted: &dyn Fn(&GroupView) -> bool| {
+        let index = status.groups.iter().position(|it| it.state == "started" && is_wanted(it))?;
+        Some((index, status.groups[index].node.as_deref()?))
+    };
+    for (id, provider) in &addressing.providers {
+        if let Some((index, owner)) = running(&|group| group.resources.iter().any(|it| it == id.as_str())) {
+            let value = attribute(status, owner, &provider_attribute(provider.address.ip));
+            unreachable.extend(provider_wait(provider, owner, value).map(|finding| (index, finding)));
+        }
+        findings.extend(provider_errors(status, provider.address.ip));
+    }
+    for (port, id) in &addressing.probes {
+        let Some((index, owner)) = running(&|group| group.id == id.as_str()) else { continue };
+        if let Some(error) = attribute(status, owner, &probe_attribute(*port)) {
+            let text =
+                format!("The load balancer will not select {owner}: its probe port {port} cannot be opened: {error}.");
+            unreachable.push((index, Finding { health: "failed", text }));
+        }
+    }
+    findings.extend(addressing.anycast_addresses().map(|ip| anycast(status, ip)));
+    for (index, finding) in unreachable {
+        let group = &mut status.groups[index];
+        (group.state, group.health) = ("starting".to_owned(), Some(GroupHealth::Changing));
+        group.reason = finding.text.trim_end_matches('.').to_owned();
+        findings.insert(0, finding);
+    }
+    findings
+}
+
+/// Returns why the provider does not send the address to its owner, or `None` if it does, as far as anybody knows.
+fn provider_wait(provider: &Provider, owner: &str, value: Option<&str>) -> Option<Finding> {
+    let ip = provider.address.ip;
+    let waiting = format!("Waiting for the provider to assign {ip} to {owner}");
+    let (health, text) = match value.map(|it| it.split_once(": ").unwrap_or((it, ""))) {
+        Some(("here" | "unknown", _)) => return None,
+        Some(("yielded", _)) => {
+            let text = format!(
+                "{owner} has yielded {ip}, because the other node keeps taking it back. Repair the heartbeat paths, or, if \
+                 that node is down, assign the address to {owner} at the provider."
+            );
+            ("failed", text)
+        }
+        Some(("waiting", error)) if !error.is_empty() => ("failed", format!("{waiting}: {error}.")),
+        _ => ("degraded", format!("{waiting}.")),
+    };
+    Some(Finding { health, text })
+}
+
+fn provider_errors(status: &Status, ip: IpAddr) -> Vec<Finding> {
+    let name = provider_attribute(ip);
+    let finding = |node| {
+        let effect = match attribute(status, node, &name)?.split_once(": ")? {
+            ("unknown", error) => format!("the service keeps running: {error}"),
+            ("standby", error) => format!("a failover to {node} may not work: {error}"),
+            _ => return None,
+        };
+        Some(Finding { health: "degraded", text: format!("The provider of {ip} does not answer {node}; {effect}.") })
+    };
+    online_nodes(status).filter_map(finding).collect()
+}
+
+fn anycast(status: &Status, ip: IpAddr) -> Finding {
+    let name = anycast_attribute(ip);
+    let serving: Vec<&str> =
+        online_nodes(status).filter(|node| attribute(status, node, &name) == Some("yes")).collect();
+    let failure =
+        online_nodes(status).find_map(|node| Some((node, attribute(status, node, &name)?.strip_prefix("no: ")?)));
+    let why = failure.map(|(node, reason)| format!(" It is withdrawn on {node}: {reason}.")).unwrap_or_default();
+    match (&serving[..], failure) {
+        ([], _) => Finding { health: "failed", text: format!("No online node serves the anycast address {ip}.{why}") },
+        (_, failure) => Finding {
+            health: if failure.is_some() { "degraded" } else { "ok" },
+            text: format!("The anycast address {ip} is on {}.{why}", enumerate(&serving)),
+        },
+    }
+}
+
+/// Appends the findings to a headline, and lowers its health to theirs.
+pub(super) fn add_findings(mut headline: Headline, findings: Vec<Finding>) -> Headline {
+    for Finding { health, text } in findings {
+        if health == "failed" || headline.health == "ok" {
+            headline.health = health;
+        }
+        headline.details.push(text);
+    }
+    headline
+}

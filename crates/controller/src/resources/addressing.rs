@@ -1,0 +1,288 @@
+//! What the driver needs to reset clients, call providers, answer probes and serve anycast addresses, and what it reports back.
+//!
+//! None of this affects who owns a group. The reports become events and node attributes, so every node can show them.
+
+use super::Resources;
+use crate::alerts::alert_program;
+use crate::cluster::Cluster;
+use crate::effects::Effects;
+use crate::{Output, Severity};
+use hearth_cib::{MemberState, Record, ResourceState};
+use hearth_executor::LocalState;
+use hearth_types::output::one_line;
+use hearth_types::{GroupId, GroupSpec, OpAction, ResourceId, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+/// The most characters of a reason that enter the cluster state.
+const REASON_MAX: usize = 200;
+
+/// This node's relation to a virtual IP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AddressRole {
+    /// It is not here, and no other node is known to serve it.
+    Absent,
+    /// It is here, but a member of its group is not running.
+    Held,
+    /// It is here, and its whole group is running.
+    Serving,
+    /// Its whole group is running on another node.
+    Elsewhere,
+}
+
+impl AddressRole {
+    /// Returns true if this node owns the address and has it.
+    pub fn is_here(self) -> bool {
+        matches!(self, AddressRole::Held | AddressRole::Serving)
+    }
+}
+
+/// The state of this node, as far as the driver's work on addresses depends on it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AddressDuties {
+    /// All virtual IPs of the cluster state.
+    pub addresses: BTreeMap<ResourceId, (IpAddr, AddressRole)>,
+    /// The groups with a probe port that are running here completely.
+    pub probed: BTreeSet<GroupId>,
+    /// The virtual IPs with a provider whose group is in maintenance.
+    pub in_maintenance: BTreeSet<ResourceId>,
+    /// Whether this node is the second of two and continues without an unfenced peer, so it must not fight for an address.
+    pub must_yield: bool,
+    /// The number of peers that are alive.
+    pub live_peers: usize,
+    /// Whether this node is in standby or shutting down, and so serves no anycast address.
+    pub is_draining: bool,
+}
+
+impl AddressDuties {
+    /// Returns true for the outputs that accompany every change of the duties. An idle node produces none of them.
+    pub fn may_change_with(output: &Output) -> bool {
+        matches!(output, Output::Event(_) | Output::Guard { .. } | Output::Persist { .. } | Output::Volatile { .. })
+    }
+}
+
+/// What is known about the provider of a virtual IP on this node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProviderState {
+    /// This node is a standby, with the error of its latest query.
+    Standby(Option<String>),
+    /// This node owns the address, but the provider has not confirmed that. Holds the error of the latest call.
+    Waiting(Option<String>),
+    /// The address points here.
+    Here,
+    /// The address pointed here, and the latest query has failed with this error.
+    Unknown(String),
+    /// The unreachable peer keeps taking the address back, so this node has stopped requesting it.
+    Yielded,
+}
+
+/// A report of the driver.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AddressReport {
+    /// The clients of a previous owner were sent an ACK.
+    ClientsReset {
+        /// The virtual IP.
+        resource: ResourceId,
+        /// The number of connections.
+        count: usize,
+    },
+    /// The state of a provider has changed.
+    Provider {
+        /// The virtual IP.
+        ip: IpAddr,
+        /// The new state.
+        state: ProviderState,
+    },
+    /// A probe port has failed, or is in order again.
+    Probe {
+        /// The port.
+        port: u16,
+        /// Why it cannot be opened.
+        error: Option<String>,
+    },
+    /// An anycast address was added or withdrawn.
+    Anycast {
+        /// The address.
+        ip: IpAddr,
+        /// Why it is withdrawn.
+        reason: Option<String>,
+        /// Whether the reason is a failure, not a standby or a shutdown.
+        is_failure: bool,
+    },
+}
+
+/// Returns the name of the node attribute for a provider. Its value is `here`, `yielded`, or `waiting`, `unknown` or `standby`,
+/// each of which may be followed by a colon and an error.
+pub(crate) fn provider_attribute(ip: IpAddr) -> String {
+    format!("assigned::{ip}")
+}
+
+/// Returns the name of the node attribute that holds the error of a probe port.
+pub(crate) fn probe_attribute(port: u16) -> String {
+    format!("probe::{port}")
+}
+
+/// Returns the name of the node attribute for an anycast address. Its value is `yes`, `drained`, or `no:` and a reason.
+pub(crate) fn anycast_attribute(ip: IpAddr) -> String {
+    format!("anycast::{ip}")
+}
+
+fn brief(reason: &str) -> String {
+    one_line(reason).trim_end_matches('.').chars().take(REASON_MAX).collect()
+}
+
+/// An attribute's new value, and the event that announces a change to it.
+struct Change {
+    value: Option<String>,
+    event: Option<(Severity, &'static str, String)>,
+}
+
+fn provider_change(ip: IpAddr, state: &ProviderState, had_value: bool) -> Change {
+    let failed = |kind: &str, error: &str, effect: &str| {
+        let text = format!("The provider of {ip} does not answer: {}. {effect}", brief(error));
+        (Some(format!("{kind}: {}", brief(error))), Some((Severity::Warning, "provider-unknown", text)))
+    };
+    let plain = |value: &str, severity, name, text| (Some(value.to_owned()), Some((severity, name, text)));
+    let (value, event) = match state {
+        ProviderState::Standby(None) => {
+            let text = format!("This node is a standby for {ip}, and no query to its provider has failed.");
+            (None, had_value.then_some((Severity::Debug, "provider-standby", text)))
+        }
+        ProviderState::Standby(Some(error)) => failed("standby", error, "A failover to this node may not work."),
+        ProviderState::Waiting(Some(error)) => failed("waiting", error, "Clients may not reach this node; retrying."),
+        ProviderState::Unknown(error) => failed("unknown", error, "The service keeps running."),
+        ProviderState::Waiting(None) => {
+            let text = format!("Waiting for the provider to assign {ip} to this node.");
+            plain("waiting", Severity::Info, "provider-waiting", text)
+        }
+        ProviderState::Here => {
+            plain("here", Severity::Info, "provider-assigned", format!("{ip} is assigned to this node."))
+        }
+        ProviderState::Yielded => {
+            let text =
+                format!("The other node keeps taking {ip} back, so it must be alive. This node yields the address.");
+            plain("yielded", Severity::Error, "provider-yielded", text)
+        }
+    };
+    Change { value, event }
+}
+
+fn anycast_change(ip: IpAddr, reason: Option<String>, is_failure: bool) -> Change {
+    let Some(reason) = reason.as_deref().map(brief) else {
+        let event = (Severity::Info, "anycast-added", format!("This node serves the anycast address {ip}."));
+        return Change { value: Some("yes".to_owned()), event: Some(event) };
+    };
+    let (severity, value) =
+        if is_failure { (Severity::Warning, format!("no: {reason}")) } else { (Severity::Info, "drained".to_owned()) };
+    let text = format!("This node does not serve the anycast address {ip}: {reason}.");
+    Change { value: Some(value), event: Some((severity, "anycast-withdrawn", text)) }
+}
+
+impl Resources {
+    /// Returns the current duties. Takes time in proportion to the number of resources.
+    pub(crate) fn address_duties(&self, cluster: &Cluster) -> AddressDuties {
+        let (config, local) = (cluster.config(), cluster.local());
+        let mut duties = AddressDuties { is_draining: cluster.shutdown().is_some(), ..AddressDuties::default() };
+        let Some(record) = cluster.record() else {
+            let addresses = self.guarded.iter().filter_map(|it| Some((it.id.clone(), it.address()?.ip)));
+            duties.addresses = addresses.map(|(id, ip)| (id, (ip, AddressRole::Absent))).collect();
+            return duties;
+        };
+        duties.is_draining |= record.overrides.standby.contains_key(local);
+        duties.live_peers = cluster.members().peers().filter(|(_, peer)| peer.is_alive()).count();
+        let is_lost = |peer| record.nodes.get(&peer).is_none_or(|it| it.member != MemberState::Left);
+        duties.must_yield = config.cluster.nodes.first() != Some(local)
+            && !config.cluster.fencing.is_configured()
+            && cluster.peer().is_some_and(|peer| !cluster.members().is_alive(&peer) && is_lost(peer));
+        for group in &record.model.groups {
+            let role = self.group_role(cluster, record, group);
+            if role == AddressRole::Serving && config.addressing.probes.values().any(|id| *id == group.id) {
+                duties.probed.insert(group.id.clone());
+            }
+            for (id, address) in group.resources.iter().filter_map(|it| Some((&it.id, it.address()?))) {
+                let expected = if role.is_here() { LocalState::Started } else { LocalState::Stopped };
+                let role = if self.executor.local_state(id) == expected { role } else { AddressRole::Absent };
+                duties.addresses.insert(id.clone(), (address.ip, role));
+                if config.addressing.providers.contains_key(id) && record.maintenance_of(&group.id).is_some() {
+                    duties.in_maintenance.insert(id.clone());
+                }
+            }
+        }
+        duties
+    }
+
+    fn group_role(&self, cluster: &Cluster, record: &Record, group: &GroupSpec) -> AddressRole {
+        let Some(owner) = record.assignments.get(&group.id).map(|it| &it.node) else { return AddressRole::Absent };
+        let members = record.overrides.enabled_members(group);
+        let is_local = owner == cluster.local();
+        let is_started = |id: &ResourceId| match is_local {
+            true => self.executor.local_state(id) == LocalState::Started,
+            false => record.states.get(&(id.clone(), owner.clone())) == Some(&ResourceState::Started),
+        };
+        match (is_local, !members.is_empty() && members.iter().all(|member| is_started(&member.id))) {
+            (true, true) => AddressRole::Serving,
+            (true, false) => AddressRole::Held,
+            (false, true) => AddressRole::Elsewhere,
+            (false, false) => AddressRole::Absent,
+        }
+    }
+
+    /// Logs a report, alerts about a failure, and stores the value of its attribute.
+    pub(crate) fn on_address_report(
+        &mut self,
+        cluster: &Cluster,
+        fx: &mut Effects,
+        now: Timestamp,
+        report: AddressReport,
+    ) {
+        let (name, change) = match report {
+            AddressReport::ClientsReset { resource, count } => {
+                let what = if count == 1 { "connection" } else { "connections" };
+                let text = format!("{resource}: resetting {count} client {what} that the previous owner had.");
+                fx.events.note(now, Severity::Info, "clients-reset", resource, text);
+                return;
+            }
+            AddressReport::Provider { ip, state } => {
+                let name = provider_attribute(ip);
+                let change = provider_change(ip, &state, self.address_attributes.contains_key(&name));
+                (name, change)
+            }
+            AddressReport::Probe { port, error } => {
+                let value = error.as_deref().map(brief);
+                let text = |error| format!("The probe port {port} cannot be opened: {error}. Retrying.");
+                let event = value.as_ref().map(|error| (Severity::Error, "probe-port-failed", text(error)));
+                (probe_attribute(port), Change { value, event })
+            }
+            AddressReport::Anycast { ip, reason, is_failure } => {
+                (anycast_attribute(ip), anycast_change(ip, reason, is_failure))
+            }
+        };
+        // Errors often contain a request id, so only another kind of value is worth an event.
+        let kind = |value: Option<&String>| value.map(|it| it.split_inclusive(':').next().map(str::to_owned));
+        let is_news = kind(self.address_attributes.get(&name).and_then(Option::as_ref)) != kind(change.value.as_ref());
+        if let Some((severity, event, text)) = change.event.filter(|_| is_news) {
+            if matches!(severity, Severity::Warning | Severity::Error) {
+                alert_program(fx, cluster, now, (&name, OpAction::Monitor), &text);
+            }
+            fx.events.note(now, severity, event, &name, text);
+        }
+        self.address_attributes.insert(name, change.value);
+    }
+
+    /// Keeps this node's attributes equal to the reports, and removes those that the configuration no longer has.
+    pub(crate) fn follow_address_reports(&mut self, cluster: &Cluster, now: Timestamp) {
+        if self.address_attributes.is_empty() || !cluster.record().is_some_and(|it| it.is_admitted(cluster.local())) {
+            return;
+        }
+        let addressing = &cluster.config().addressing;
+        let providers = addressing.providers.values().map(|it| provider_attribute(it.address.ip));
+        let others = addressing.probes.keys().map(|port| probe_attribute(*port));
+        let names: BTreeSet<String> =
+            providers.chain(others).chain(addressing.anycast_addresses().map(anycast_attribute)).collect();
+        // An entry stays, because a report may arrive before the reloaded configuration that it belongs to.
+        for (name, value) in &self.address_attributes {
+            self.attributes.set_local(cluster, now, name, value.clone().filter(|_| names.contains(name)));
+        }
+    }
+}

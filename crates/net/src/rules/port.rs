@@ -1,0 +1,80 @@
+//! A guard for a listening TCP port. The kernel completes handshakes for a frozen process, so a load balancer's TCP probe
+//! would go on selecting a node that has lost its group.
+//!
+//! ```text
+//! table inet hearth-probe-PORT {              # flags owner: it ends with the process that made it
+//!   set alive { type mark; flags dynamic,timeout }
+//!   chain in { type filter hook input priority -10;
+//!              iif lo udp dport PORT meta mark MARK update @alive { 1 timeout LIFETIME } drop
+//!              tcp dport PORT 1 != @alive drop }
+//! }
+//! ```
+
+use super::rule::TRANSPORT;
+use super::{ALIVE, ALL, Batch, CHAIN_HOOK, CHAIN_NAME, CREATE, NEW_CHAIN, NUMBER, TYPE_MARK};
+use crate::gate::commit;
+use crate::netlink::Netlink;
+use nix::sys::socket::{SockProtocol, setsockopt, sockopt};
+use std::io;
+use std::net::{Ipv4Addr, UdpSocket};
+use std::time::Duration;
+
+const OWNER: u32 = 0x2;
+/// nfgenmsg of the inet family.
+const INET: [u8; 4] = [1, 0, 0, 0];
+/// Only a process with `CAP_NET_ADMIN` or `CAP_NET_RAW` can mark a packet, so no other one can keep the port open.
+const MARK: u32 = 0x4b00_0000;
+
+/// Drops the packets for a TCP port unless [`PortGuard::renew`] was called within a lifetime. Dropping it removes its rules.
+pub struct PortGuard {
+    _owner: Netlink,
+    renewals: UdpSocket,
+}
+
+impl PortGuard {
+    /// Installs the rules. The port is closed until the first renewal.
+    ///
+    /// # Errors
+    /// The kernel refuses them.
+    pub fn new(port: u16, lifetime: Duration) -> io::Result<PortGuard> {
+        let renewals = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?;
+        renewals.connect((Ipv4Addr::LOCALHOST, port))?;
+        renewals.set_nonblocking(true)?;
+        setsockopt(&renewals, sockopt::Mark, &MARK)?;
+        let owner = Netlink::open(SockProtocol::NetlinkNetFilter, 0)?;
+        let mut batch = Batch { family: INET, ..Batch::new(&format!("hearth-probe-{port}"), owner.sequence()) };
+        batch.table(OWNER);
+        batch.set(ALIVE, (TYPE_MARK, NUMBER), true, 1);
+        batch.add(NEW_CHAIN, CREATE, "its chain".into(), |message| {
+            message.text(CHAIN_NAME, "in");
+            message.nest(CHAIN_HOOK, |hook| {
+                hook.number(1, libc::NF_INET_LOCAL_IN as u32);
+                hook.number(2, -10_i32 as u32);
+            });
+            message.text(7, "filter");
+        });
+        for protocol in [libc::IPPROTO_UDP, libc::IPPROTO_TCP] {
+            batch.rule("in", "the port", |rule| {
+                let rule = rule.meta(libc::NFT_META_L4PROTO as u32, &[protocol as u8]);
+                let rule = rule.load(TRANSPORT, 2, 2).equals(&port.to_be_bytes());
+                if protocol == libc::IPPROTO_TCP {
+                    rule.constant(ALL).lookup(ALIVE, true).drop();
+                } else {
+                    let rule = rule.meta(libc::NFT_META_IIF as u32, &1_u32.to_ne_bytes());
+                    let rule = rule.meta(libc::NFT_META_MARK as u32, &MARK.to_ne_bytes());
+                    rule.constant(ALL).update(ALIVE, lifetime).drop();
+                }
+            });
+        }
+        commit(&owner, batch).map_err(|error| io::Error::other(error.to_string()))?;
+        Ok(PortGuard { _owner: owner, renewals })
+    }
+
+    /// Keeps the port open for another lifetime.
+    ///
+    /// # Errors
+    /// A firewall on this node has refused the packet.
+    pub fn renew(&self) -> io::Result<()> {
+        self.renewals.send(&[]).map(drop)
+    }
+}

@@ -1,0 +1,190 @@
+//! The TCP connections of virtual IPs: lists and destroys local sockets (sock_diag), and makes clients notice that a
+//! connection no longer exists.
+
+use crate::netlink::{ACK, Builder, Netlink, REQUEST};
+use crate::packet::checksum;
+use crate::rules::octets;
+use nix::sys::socket::{SockProtocol, setsockopt, sockopt};
+use socket2::{Domain, Protocol, SockAddr, Socket, Type};
+use std::io;
+use std::net::{IpAddr, SocketAddr, SocketAddrV6};
+
+const SOCK_DIAG_BY_FAMILY: u16 = 20;
+const SOCK_DESTROY: u16 = 21;
+/// The states in which a client may be waiting: ESTABLISHED, FIN_WAIT1, CLOSE_WAIT, LAST_ACK and CLOSING. A service that stops
+/// after its address was removed leaves its sockets in FIN_WAIT1, because the FIN never reaches the client.
+const STATES: u32 = 1 << 1 | 1 << 4 | 1 << 8 | 1 << 9 | 1 << 11;
+/// The size of `struct inet_diag_sockid`.
+const SOCKET_ID: usize = 48;
+/// Packets for a neighbour that does not answer ARP occupy the send buffer for seconds, and must not block the others.
+const SEND_BUFFER: usize = 8 << 20;
+
+/// A TCP connection as the node that holds `local` sees it. IPv4-mapped addresses are stored as IPv4.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Connection {
+    /// The virtual IP.
+    pub local: IpAddr,
+    /// The service's port.
+    pub local_port: u16,
+    /// The client's address.
+    pub remote: IpAddr,
+    /// The client's port.
+    pub remote_port: u16,
+}
+
+/// The kernel's handle of one socket.
+#[derive(Clone, Copy)]
+struct SocketId {
+    family: u8,
+    id: [u8; SOCKET_ID],
+}
+
+impl SocketId {
+    /// Reads the start of a `struct inet_diag_msg`.
+    fn parse(message: &[u8]) -> Option<SocketId> {
+        Some(SocketId { family: *message.first()?, id: *message.get(4..)?.first_chunk()? })
+    }
+
+    fn connection(&self) -> Connection {
+        let ip = |at: usize| {
+            let bytes: [u8; 16] = std::array::from_fn(|index| self.id[at + index]);
+            match i32::from(self.family) {
+                libc::AF_INET => IpAddr::from([bytes[0], bytes[1], bytes[2], bytes[3]]),
+                _ => IpAddr::from(bytes).to_canonical(),
+            }
+        };
+        let port = |at: usize| u16::from_be_bytes([self.id[at], self.id[at + 1]]);
+        Connection { local: ip(4), local_port: port(0), remote: ip(20), remote_port: port(2) }
+    }
+
+    /// Returns a `struct inet_diag_req_v2`.
+    fn request(&self) -> Vec<u8> {
+        [&[self.family, libc::IPPROTO_TCP as u8, 0, 0][..], &STATES.to_ne_bytes(), &self.id].concat()
+    }
+}
+
+/// The TCP sockets of this network namespace.
+#[derive(Debug)]
+pub struct Sockets(Netlink);
+
+impl Sockets {
+    /// Opens the netlink socket.
+    ///
+    /// # Errors
+    /// The kernel has no sock_diag.
+    pub fn open() -> io::Result<Sockets> {
+        Netlink::open(SockProtocol::NetlinkSockDiag, 0).map(Sockets)
+    }
+
+    /// Calls `found` for every connection. Takes time in proportion to their number.
+    ///
+    /// # Errors
+    /// The kernel cannot list TCP sockets. `found` may have seen some of them.
+    pub fn list(&self, mut found: impl FnMut(Connection)) -> io::Result<()> {
+        self.each(|socket| found(socket.connection()))
+    }
+
+    /// Aborts the selected connections, so that their programs get `ECONNABORTED`. Returns their number.
+    ///
+    /// # Errors
+    /// The sockets cannot be listed, or the kernel was built without `CONFIG_INET_DIAG_DESTROY`.
+    pub fn destroy(&self, is_selected: impl Fn(&Connection) -> bool) -> io::Result<usize> {
+        let mut selected = Vec::new();
+        self.each(|socket| selected.extend(is_selected(&socket.connection()).then_some(socket)))?;
+        for socket in &selected {
+            let (sequence, mut builder) = (self.0.sequence(), Builder::default());
+            builder.message(SOCK_DESTROY, REQUEST | ACK, sequence, &socket.request(), |_| {});
+            match self.0.commit(builder.bytes(), sequence, sequence) {
+                // The connection has ended since it was listed.
+                Err(refusal) if matches!(refusal.error.raw_os_error(), Some(libc::ENOENT | libc::ESTALE)) => {}
+                result => result.map_err(|refusal| refusal.error)?,
+            }
+        }
+        Ok(selected.len())
+    }
+
+    /// Lists both families, because an IPv6 socket may carry an IPv4 connection.
+    fn each(&self, mut found: impl FnMut(SocketId)) -> io::Result<()> {
+        for family in [libc::AF_INET, libc::AF_INET6] {
+            let request = SocketId { family: family as u8, id: [0; SOCKET_ID] }.request();
+            self.0
+                .stream(SOCK_DIAG_BY_FAMILY, &request, |body| SocketId::parse(body).into_iter().for_each(&mut found))?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the kernel's counters of opened and of established TCP connections, or `None` if they cannot be read. While they
+/// stay the same, so does the list of connections, which costs far more to read.
+pub fn connection_counters() -> Option<[u64; 3]> {
+    let text = std::fs::read_to_string("/proc/net/snmp").ok()?;
+    let mut lines = text.lines().filter(|line| line.starts_with("Tcp:"));
+    let (names, values) = (lines.next()?, lines.next()?);
+    let counter = |name| names.split(' ').zip(values.split(' ')).find(|(known, _)| *known == name)?.1.parse().ok();
+    Some([counter("ActiveOpens")?, counter("PassiveOpens")?, counter("CurrEstab")?])
+}
+
+/// A sender of empty TCP ACKs from one virtual IP.
+///
+/// A client answers an ACK outside its window with its own sequence numbers (RFC 9293, section 3.10.7.4). A kernel that does not
+/// know the connection answers that with a reset which the client accepts. A connection that still exists is not affected.
+pub struct AckSender {
+    socket: Socket,
+    /// The interface of a link-local address, else 0.
+    scope: u32,
+}
+
+impl AckSender {
+    /// Opens a raw socket that is bound to `ip`, so that routing rules for that source apply.
+    ///
+    /// # Errors
+    /// This node does not have the address, or the process lacks `CAP_NET_RAW`.
+    pub fn open(ip: IpAddr, interface: Option<&str>) -> io::Result<AckSender> {
+        let domain = if ip.is_ipv4() { Domain::IPV4 } else { Domain::IPV6 };
+        // A socket of this protocol receives nothing, and sends packets that include their IP header.
+        let socket = Socket::new(domain, Type::RAW, Some(Protocol::from(libc::IPPROTO_RAW)))?;
+        socket.set_nonblocking(true)?;
+        if setsockopt(&socket, sockopt::SndBufForce, &SEND_BUFFER).is_err() {
+            socket.set_send_buffer_size(SEND_BUFFER)?;
+        }
+        let scope = interface.and_then(|name| nix::net::if_::if_nametoindex(name).ok()).unwrap_or(0);
+        let sender = AckSender { socket, scope };
+        sender.socket.bind(&sender.address(ip))?;
+        Ok(sender)
+    }
+
+    /// Sends one ACK. Repetitions should differ in `sequence`, in case it happens to lie in the client's window.
+    ///
+    /// # Errors
+    /// There is no route to the client, or a firewall on this node has dropped the packet.
+    pub fn send(&self, connection: &Connection, sequence: u32) -> io::Result<()> {
+        self.socket.send_to(&ack(connection, sequence), &self.address(connection.remote)).map(drop)
+    }
+
+    fn address(&self, ip: IpAddr) -> SockAddr {
+        match ip {
+            IpAddr::V6(ip) if ip.is_unicast_link_local() => SocketAddrV6::new(ip, 0, 0, self.scope).into(),
+            _ => SocketAddr::new(ip, 0).into(),
+        }
+    }
+}
+
+/// Builds the packet. The kernel fills in the checksum and the identification of an IPv4 header.
+fn ack(connection: &Connection, sequence: u32) -> Vec<u8> {
+    const TCP: u8 = libc::IPPROTO_TCP as u8;
+    const LENGTH: u8 = 20;
+    const HOPS: u8 = 64;
+    let addresses = [octets(connection.local), octets(connection.remote)].concat();
+    let ports = [connection.local_port.to_be_bytes(), connection.remote_port.to_be_bytes()].concat();
+    // Five words of header, the ACK flag, a window of 1024, the checksum and the urgent pointer.
+    let rest = [0x50, 0x10, 4, 0, 0, 0, 0, 0];
+    let mut segment = [&ports[..], &sequence.to_be_bytes(), &sequence.to_be_bytes(), &rest].concat();
+    // The pseudo-headers of both families have the same sum as this one.
+    let sum = checksum(&[&addresses[..], &[0, TCP, 0, LENGTH], &segment].concat());
+    segment[16..18].copy_from_slice(&sum.to_be_bytes());
+    let header: &[u8] = match connection.local {
+        IpAddr::V4(_) => &[0x45, 0, 0, 20 + LENGTH, 0, 0, 0x40, 0, HOPS, TCP, 0, 0],
+        IpAddr::V6(_) => &[0x60, 0, 0, 0, 0, LENGTH, TCP, HOPS],
+    };
+    [header, &addresses, &segment].concat()
+}

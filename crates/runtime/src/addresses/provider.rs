@@ -1,0 +1,321 @@
+//! Keeps a provider's address pointed at its owner, and tests the credentials of standby nodes.
+//!
+//! A provider that does not answer changes only the status. No call here can stop or move a service.
+
+use super::Context;
+use hearth_agents::provider::{Location, Program};
+use hearth_config::Provider;
+use hearth_controller::{AddressDuties, AddressReport, ProviderState};
+use hearth_types::ResourceId;
+use std::time::{Duration, Instant};
+use tokio::time::sleep;
+
+/// The pause before the first query after a change. Each further pause is twice as long.
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
+/// The longest pause while an accepted request has not taken effect.
+const WAITING_PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The longest pause after errors while clients may not reach this node.
+const ERROR_PAUSE_MAX: Duration = Duration::from_secs(15);
+/// A standby waits this long before its first query, which leaves the provider's rate limit to the new owner.
+const STANDBY_DELAY: Duration = Duration::from_secs(10);
+/// The requests of a node that must yield: one to take the address, and one to correct a request that landed late.
+const CONTESTED_MAX: u32 = 2;
+/// Earlier requests are forgotten when the address has stayed here for this many intervals.
+const QUIET_INTERVALS: u32 = 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Call {
+    Where,
+    Take,
+}
+
+/// The parts of [`AddressDuties`] that concern one provider. A change of any of them causes a query.
+#[derive(Clone, Copy, Default, PartialEq)]
+struct Situation {
+    must_yield: bool,
+    in_maintenance: bool,
+    /// A peer that returns may have requested the address while it was cut off.
+    live_peers: usize,
+}
+
+/// Decides the owner's next call, and the pause before it.
+struct Assignment<'a> {
+    provider: &'a Provider,
+    situation: Situation,
+    state: ProviderState,
+    pause: Duration,
+    /// The failed calls in a row.
+    errors: u32,
+    /// When the provider accepted a request that has not taken effect yet.
+    requested_at: Option<Instant>,
+    /// The recently accepted requests.
+    requests: u32,
+    /// The times that this node has claimed the address against an unreachable peer.
+    contested: u32,
+    here_since: Option<Instant>,
+}
+
+impl<'a> Assignment<'a> {
+    /// `is_new` is false for an address that an earlier daemon has added, and that presumably points here.
+    fn new(provider: &'a Provider, is_new: bool) -> Assignment<'a> {
+        Assignment {
+            provider,
+            situation: Situation::default(),
+            state: if is_new { ProviderState::Waiting(None) } else { ProviderState::Here },
+            pause: FIRST_PAUSE,
+            errors: 0,
+            requested_at: None,
+            requests: 0,
+            contested: u32::from(!is_new),
+            here_since: None,
+        }
+    }
+
+    fn on_take(&mut self, result: Result<(), String>, now: Instant) -> (Call, Duration) {
+        if let Err(error) = result {
+            self.state = ProviderState::Waiting(Some(error));
+            return (Call::Where, self.back_off(ERROR_PAUSE_MAX));
+        }
+        (self.requested_at, self.requests, self.pause) = (Some(now), self.requests + 1, FIRST_PAUSE);
+        self.contested = if self.situation.must_yield { self.contested + 1 } else { 1 };
+        (self.state, self.errors) = (ProviderState::Waiting(None), 0);
+        (Call::Where, Duration::ZERO)
+    }
+
+    fn on_where(&mut self, result: Result<Location, String>, now: Instant) -> (Call, Duration) {
+        match result {
+            Ok(Location::Here) => self.on_here(now),
+            Ok(location) => self.on_absent(location, now),
+            Err(error) => self.on_unknown(error, now),
+        }
+    }
+
+    fn on_here(&mut self, now: Instant) -> (Call, Duration) {
+        if self.here_since.is_none() {
+            self.pause = FIRST_PAUSE;
+        }
+        let is_quiet = now - *self.here_since.get_or_insert(now) >= self.provider.interval * QUIET_INTERVALS;
+        self.requests = if is_quiet { 0 } else { self.requests };
+        self.contested = if is_quiet || !self.situation.must_yield { 1 } else { self.contested };
+        (self.state, self.errors, self.requested_at) = (ProviderState::Here, 0, None);
+        (Call::Where, self.next_pause(self.provider.interval))
+    }
+
+    fn on_absent(&mut self, location: Location, now: Instant) -> (Call, Duration) {
+        let has_moved_away = self.here_since.take().is_some();
+        if !matches!(self.state, ProviderState::Waiting(_)) || self.requested_at.is_some() {
+            (self.state, self.errors) = (ProviderState::Waiting(None), 0);
+        }
+        if self.situation.in_maintenance {
+            return (Call::Where, self.next_pause(self.provider.interval));
+        }
+        if self.is_pending(now) {
+            return (Call::Where, self.next_pause(WAITING_PAUSE_MAX));
+        }
+        if self.has_used_its_requests() && location == Location::Elsewhere {
+            self.state = ProviderState::Yielded;
+            return (Call::Where, self.next_pause(self.provider.interval));
+        }
+        // Whatever keeps moving the address away, the corrections must not use up the provider's rate limit.
+        let damping = FIRST_PAUSE * ((1 << self.requests.min(9)) / 4);
+        (Call::Take, if has_moved_away { damping.min(self.provider.interval) } else { Duration::ZERO })
+    }
+
+    fn on_unknown(&mut self, error: String, now: Instant) -> (Call, Duration) {
+        match self.state {
+            ProviderState::Waiting(_) => {
+                self.state = ProviderState::Waiting(Some(error));
+                let may_take = !self.is_pending(now) && !self.has_used_its_requests() && !self.situation.in_maintenance;
+                return (if may_take { Call::Take } else { Call::Where }, self.back_off(ERROR_PAUSE_MAX));
+            }
+            // A single error is not worth an alert.
+            ProviderState::Here if self.errors > 0 => self.state = ProviderState::Unknown(error),
+            _ => {}
+        }
+        (Call::Where, self.back_off(self.provider.interval))
+    }
+
+    fn has_used_its_requests(&self) -> bool {
+        self.situation.must_yield && self.contested >= CONTESTED_MAX
+    }
+
+    /// Returns true while an accepted request may still take effect. It is repeated early, because an older request may have
+    /// overwritten it between two queries, unless this node has few requests to spend.
+    fn is_pending(&self, now: Instant) -> bool {
+        let timeout = self.provider.take_timeout;
+        let early = (timeout / 24 * (1 << self.requests.min(5))).min(timeout);
+        self.requested_at.is_some_and(|at| now - at < if self.situation.must_yield { timeout } else { early })
+    }
+
+    fn next_pause(&mut self, longest: Duration) -> Duration {
+        let pause = self.pause.min(longest).min(self.provider.interval);
+        self.pause = pause * 2;
+        pause
+    }
+
+    fn back_off(&mut self, longest: Duration) -> Duration {
+        self.errors += 1;
+        (FIRST_PAUSE * (1 << self.errors.min(10))).min(longest).min(self.provider.interval)
+    }
+}
+
+fn program(provider: &Provider) -> Program<'_> {
+    Program { name: &provider.program, args: &provider.args, address: &provider.address }
+}
+
+/// Runs on the owner of an address until the future is dropped. Calls `on_assigned` whenever the address has arrived.
+pub(super) async fn keep_assigned(
+    mut context: Context,
+    id: ResourceId,
+    provider: Provider,
+    is_new: bool,
+    on_assigned: impl Fn(),
+) {
+    let situation = |duties: &AddressDuties| Situation {
+        must_yield: duties.must_yield,
+        in_maintenance: duties.in_maintenance.contains(&id),
+        live_peers: duties.live_peers,
+    };
+    let mut assignment = Assignment::new(&provider, is_new);
+    let (mut call, mut pause) = (if is_new { Call::Take } else { Call::Where }, Duration::ZERO);
+    let mut reported = None;
+    assignment.situation = situation(&context.duties.borrow());
+    loop {
+        if reported.replace(assignment.state.clone()).as_ref() != Some(&assignment.state) {
+            context.report(AddressReport::Provider { ip: provider.address.ip, state: assignment.state.clone() });
+            if assignment.state == ProviderState::Here {
+                on_assigned();
+            }
+        }
+        let known = assignment.situation;
+        let change = async { context.duties.wait_for(|it| situation(it) != known).await.map(|it| situation(&it)) };
+        if let Ok(Ok(changed)) = tokio::time::timeout(pause, change).await {
+            (assignment.situation, assignment.pause, call) = (changed, FIRST_PAUSE, Call::Where);
+        }
+        let (program, scripts) = (program(&provider), context.scripts());
+        (call, pause) = match call {
+            Call::Where => {
+                let result = program.locate(&scripts, provider.where_timeout).await;
+                assignment.on_where(result, Instant::now())
+            }
+            // A thawed daemon must not take the address from its successor.
+            Call::Take if context.lease.has_passed() => (Call::Take, FIRST_PAUSE / 5),
+            Call::Take => {
+                let result = program.take(&scripts, provider.take_timeout).await;
+                assignment.on_take(result, Instant::now())
+            }
+        };
+    }
+}
+
+/// Runs on a standby until the future is dropped, so that an expired token is found before a failover needs it.
+pub(super) async fn check_credentials(context: Context, provider: Provider) {
+    let report = |error| {
+        context.report(AddressReport::Provider { ip: provider.address.ip, state: ProviderState::Standby(error) });
+    };
+    report(None);
+    let (soon, mut errors) = (STANDBY_DELAY.min(provider.interval), 0);
+    let mut pause = soon;
+    loop {
+        sleep(pause).await;
+        let error = program(&provider).locate(&context.scripts(), provider.where_timeout).await.err();
+        let had_failed = errors >= 2;
+        errors = if error.is_some() { (errors + 1).min(3) } else { 0 };
+        if had_failed != (errors >= 2) {
+            report(error);
+        }
+        pause = match errors {
+            0 => provider.standby_interval(),
+            1 => soon,
+            _ => provider.interval,
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hearth_types::AddressSpec;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn provider() -> Provider {
+        let address =
+            AddressSpec { ip: [192, 0, 2, 1].into(), prefix: None, interface: None, label: None, broadcast: None };
+        let (word, program, args) = Default::default();
+        let (interval, where_timeout, take_timeout) = (SECOND * 60, SECOND * 20, SECOND * 60);
+        Provider { word, address, program, args, interval, where_timeout, take_timeout }
+    }
+
+    /// Runs nodes for an hour of virtual time. Each is given by whether it has just added the address and whether it must
+    /// yield. `answer` gets the time, the node and the call. Returns the final states.
+    fn simulate(
+        nodes: &[(bool, bool)],
+        mut answer: impl FnMut(Duration, usize, Call) -> Result<Location, String>,
+    ) -> Vec<ProviderState> {
+        let (provider, start) = (provider(), Instant::now());
+        let node = |&(is_new, must_yield): &(bool, bool)| {
+            let situation = Situation { must_yield, ..Situation::default() };
+            let first = if is_new { Call::Take } else { Call::Where };
+            (Duration::ZERO, first, Assignment { situation, ..Assignment::new(&provider, is_new) })
+        };
+        let mut nodes: Vec<_> = nodes.iter().map(node).collect();
+        while let Some((index, (at, call, assignment))) =
+            nodes.iter_mut().enumerate().filter(|(_, it)| it.0 < SECOND * 3600).min_by_key(|(_, it)| it.0)
+        {
+            let (result, now) = (answer(*at, index, *call), start + *at);
+            let (next, pause) = match call {
+                Call::Where => assignment.on_where(result, now),
+                Call::Take => assignment.on_take(result.map(drop), now),
+            };
+            (*at, *call) = (*at + pause + SECOND / 10, next);
+        }
+        nodes.into_iter().map(|(.., assignment)| assignment.state).collect()
+    }
+
+    /// Harm: both sides of a split take the address from each other for as long as it lasts.
+    #[test]
+    fn in_a_split_the_address_changes_hands_at_most_four_times() {
+        for first_owner in [0, 1] {
+            let (mut holder, mut changes) = (first_owner, 0);
+            let states = simulate(&[(first_owner != 0, false), (first_owner != 1, true)], |_, node, call| {
+                if call == Call::Take && std::mem::replace(&mut holder, node) != node {
+                    changes += 1;
+                }
+                Ok(if holder == node { Location::Here } else { Location::Elsewhere })
+            });
+            assert_eq!(states, [ProviderState::Here, ProviderState::Yielded]);
+            assert!(changes <= 4, "{changes}");
+        }
+    }
+
+    /// Harm: the survivor of a pair mistakes a slow provider, or one late request of the dead node, for a live peer.
+    #[test]
+    fn a_slow_provider_and_a_late_request_are_no_reason_to_yield() {
+        let mut arrivals = vec![(SECOND * 70, Location::Elsewhere)];
+        let states = simulate(&[(true, true)], |at, _, call| {
+            arrivals.extend((call == Call::Take).then_some((at + SECOND * 50, Location::Here)));
+            let arrived = arrivals.iter().filter(|(due, _)| *due <= at).max_by_key(|(due, _)| *due);
+            Ok(arrived.map_or(Location::Elsewhere, |(_, location)| *location))
+        });
+        assert_eq!((states, arrivals.len()), (vec![ProviderState::Here], 3));
+    }
+
+    /// Harm: retries keep a rate limit exhausted. Hetzner Cloud allows 3,600 requests an hour.
+    #[test]
+    fn failures_cost_few_requests() {
+        let refused = || Err("429".to_owned());
+        for (is_new, most, state) in
+            [(true, 300, ProviderState::Waiting(Some("429".into()))), (false, 70, ProviderState::Unknown("429".into()))]
+        {
+            let mut calls = Vec::new();
+            let states = simulate(&[(is_new, false)], |_, _, call| {
+                calls.push(call);
+                refused()
+            });
+            assert_eq!(states, [state]);
+            assert!(calls.len() < most, "{}", calls.len());
+            assert_eq!(calls.contains(&Call::Take), is_new, "unknown must not cause a request");
+        }
+    }
+}

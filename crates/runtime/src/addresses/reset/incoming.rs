@@ -1,0 +1,209 @@
+//! The standby's side: stores the owner's connections, and sends their clients ACKs once it serves the address itself.
+
+use super::datagram::Entry;
+use super::{AddressMap, CONNECTIONS_MAX};
+use crate::messages::Post;
+use hearth_controller::{AddressReport, AddressRole, Input};
+use hearth_net::tcp::{AckSender, Connection};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
+
+/// The pause before each round of ACKs. The first lets the announcement of the address go ahead. Linux answers one such ACK per
+/// connection in 500 ms. The later rounds are for routes that converge slowly.
+const ROUNDS: [Duration; 5] = [
+    Duration::from_millis(20),
+    Duration::from_millis(550),
+    Duration::from_millis(1500),
+    Duration::from_secs(3),
+    Duration::from_secs(10),
+];
+/// How long the connections are kept after the last round, in case a provider moves the address only then.
+const KEPT_FOR: Duration = Duration::from_secs(600);
+/// At most 20,000 ACKs a second, so that the clients do not all reconnect at the same moment.
+const BATCH: usize = 100;
+const BATCH_PAUSE: Duration = Duration::from_millis(5);
+/// A connection is forgotten if the owner has sent other ones, but not this one, for three times the longest refresh period.
+const EXPIRES_AFTER: Duration = Duration::from_secs(200);
+const EXPIRE_EVERY: Duration = Duration::from_secs(10);
+
+/// The ACKs for one virtual IP.
+struct Reset {
+    connections: BTreeSet<Connection>,
+    /// The connections that remain in this round.
+    queue: VecDeque<Connection>,
+    /// The index of the next round.
+    round: usize,
+    round_at: Instant,
+    /// The number of connections that the timeline has been told about.
+    reported: usize,
+}
+
+impl Reset {
+    fn restart(&mut self, now: Instant) {
+        self.round_at = if self.round == 0 { self.round_at } else { now + ROUNDS[0] };
+        self.round = 0;
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Incoming {
+    /// The connections of other nodes, by virtual IP, each with the time at which it was last mentioned.
+    stored: BTreeMap<IpAddr, BTreeMap<Connection, Instant>>,
+    resets: BTreeMap<IpAddr, Reset>,
+    expire_at: Option<Instant>,
+    batch_at: Option<Instant>,
+    /// The number of stored connections that was last logged.
+    logged: usize,
+}
+
+impl Incoming {
+    pub(super) fn follow(&mut self, addresses: &AddressMap, now: Instant) {
+        self.stored.retain(|ip, _| addresses.contains_key(ip));
+        self.resets.retain(|ip, _| addresses.get(ip).is_some_and(|it| it.role.is_here()));
+        for (ip, _) in addresses.iter().filter(|(_, address)| address.role == AddressRole::Serving) {
+            for connection in self.stored.remove(ip).unwrap_or_default().into_keys() {
+                self.schedule(connection, now);
+            }
+        }
+    }
+
+    pub(super) fn repeat(&mut self, ip: IpAddr, now: Instant) {
+        self.resets.get_mut(&ip).into_iter().for_each(|reset| reset.restart(now));
+    }
+
+    pub(super) fn receive(&mut self, entries: &[Entry], addresses: &AddressMap, now: Instant) {
+        // Only a live owner makes entries expire: a failover may wait for a fence or an operator for any length of time.
+        if now >= *self.expire_at.get_or_insert(now) {
+            for (connection, _) in entries.chunk_by(|a, b| a.0.local == b.0.local).map(|section| section[0]) {
+                let stored = self.stored.get_mut(&connection.local);
+                stored.into_iter().for_each(|all| all.retain(|_, seen_at| now - *seen_at < EXPIRES_AFTER));
+            }
+            self.expire_at = Some(now + EXPIRE_EVERY);
+        }
+        let mut stored: usize = self.stored.values().map(BTreeMap::len).sum();
+        let mut scheduled: usize = self.resets.values().map(|reset| reset.connections.len()).sum();
+        for &(connection, is_open) in entries {
+            let Some(address) = addresses.get(&connection.local) else { continue };
+            if address.role == AddressRole::Serving {
+                // The last list of the previous owner, or that of the losing side of a split.
+                if is_open && scheduled < CONNECTIONS_MAX {
+                    scheduled += usize::from(self.schedule(connection, now));
+                }
+                continue;
+            }
+            let all = self.stored.entry(connection.local).or_default();
+            stored -= usize::from(all.remove(&connection).is_some());
+            if is_open && stored < CONNECTIONS_MAX {
+                all.insert(connection, now);
+                stored += 1;
+            }
+        }
+        if std::mem::replace(&mut self.logged, stored) != stored {
+            tracing::debug!("storing {stored} client connections of other nodes");
+        }
+    }
+
+    /// Returns false if the connection is being reset already.
+    fn schedule(&mut self, connection: Connection, now: Instant) -> bool {
+        let reset = self.resets.entry(connection.local).or_insert_with(|| Reset {
+            connections: BTreeSet::new(),
+            queue: VecDeque::new(),
+            round: 0,
+            round_at: now + ROUNDS[0],
+            reported: 0,
+        });
+        let is_new = reset.connections.insert(connection);
+        if is_new && reset.round > 0 {
+            reset.queue.push_back(connection);
+            (reset.round, reset.round_at) = (1, reset.round_at.min(now + ROUNDS[1]));
+        }
+        is_new
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        let due = |reset: &Reset| if reset.queue.is_empty() { Some(reset.round_at) } else { self.batch_at };
+        self.resets.values().filter_map(due).min()
+    }
+
+    /// Begins the rounds that are due, and sends one batch.
+    pub(super) fn send_acks(&mut self, addresses: &AddressMap, post: &Post, now: Instant) {
+        self.resets.retain(|_, reset| reset.round < ROUNDS.len() || now < reset.round_at);
+        for (ip, reset) in self.resets.iter_mut().filter(|(_, it)| it.queue.is_empty() && now >= it.round_at) {
+            reset.queue = reset.connections.iter().copied().collect();
+            reset.round += 1;
+            reset.round_at = now + ROUNDS.get(reset.round).copied().unwrap_or(KEPT_FOR);
+            // The first round may begin before the last list has arrived.
+            if reset.round > 1 && reset.connections.len() > reset.reported {
+                let count = reset.connections.len() - std::mem::replace(&mut reset.reported, reset.connections.len());
+                post.input(Input::Address(AddressReport::ClientsReset { resource: addresses[ip].id.clone(), count }));
+            }
+        }
+        if self.batch_at.is_some_and(|at| now < at) {
+            return;
+        }
+        self.batch_at = Some(now + BATCH_PAUSE);
+        let mut waiting: Vec<_> = self.resets.iter_mut().filter(|(_, reset)| !reset.queue.is_empty()).collect();
+        waiting.sort_by_key(|(_, reset)| reset.round);
+        let mut budget = BATCH;
+        for (ip, reset) in waiting {
+            if budget == 0 {
+                break;
+            }
+            let (count, sequence) = (budget.min(reset.queue.len()), (reset.round as u32) << 29);
+            budget -= count;
+            match AckSender::open(*ip, addresses[ip].interface.as_deref()) {
+                // One client without a route must not hold up the others, and the next round tries again.
+                Ok(sender) => reset.queue.drain(..count).for_each(|it| drop(sender.send(&it, sequence))),
+                Err(error) => {
+                    tracing::warn!("the waiting clients of {ip} cannot be reset: {error}");
+                    reset.queue.clear();
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Address;
+    use super::*;
+
+    const IP: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 50));
+
+    fn with_role(role: AddressRole) -> AddressMap {
+        [(IP, Address { id: "address".into(), interface: None, role })].into()
+    }
+
+    fn entries(clients: std::ops::Range<u32>, is_open: bool) -> Vec<Entry> {
+        let connection =
+            |n: u32| Connection { local: IP, local_port: 80, remote: n.to_be_bytes().into(), remote_port: 1 };
+        clients.map(|number| (connection(number), is_open)).collect()
+    }
+
+    fn scheduled(incoming: &Incoming) -> usize {
+        incoming.resets.values().map(|reset| reset.connections.len()).sum()
+    }
+
+    /// Harm: clients reconnect to a closed port, or are forgotten while the failover waits for an operator.
+    #[test]
+    fn open_connections_are_reset_when_the_whole_group_runs_however_late() {
+        let (mut incoming, now, standby) = (Incoming::default(), Instant::now(), with_role(AddressRole::Elsewhere));
+        incoming.receive(&entries(0..10, true), &standby, now);
+        incoming.receive(&entries(0..3, false), &standby, now);
+        incoming.follow(&with_role(AddressRole::Held), now);
+        assert_eq!(scheduled(&incoming), 0);
+        incoming.follow(&with_role(AddressRole::Serving), now + EXPIRES_AFTER * 10);
+        assert_eq!(scheduled(&incoming), 7);
+    }
+
+    /// Harm: lost datagrams, or a flood of connections, fill the standby's memory.
+    #[test]
+    fn the_list_is_bounded_and_stale_entries_expire() {
+        let (mut incoming, now, standby) = (Incoming::default(), Instant::now(), with_role(AddressRole::Elsewhere));
+        incoming.receive(&entries(0..CONNECTIONS_MAX as u32 + 10, true), &standby, now);
+        assert_eq!(incoming.stored[&IP].len(), CONNECTIONS_MAX);
+        incoming.receive(&entries(0..5, true), &standby, now + EXPIRES_AFTER);
+        assert_eq!(incoming.stored[&IP].len(), 5);
+    }
+}

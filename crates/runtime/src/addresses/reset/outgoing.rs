@@ -1,0 +1,231 @@
+//! The owner's side: lists the connections, sends the changes, and destroys the sockets that a move leaves behind.
+
+use super::datagram::{Datagram, Entry};
+use super::{AddressMap, CONNECTIONS_MAX};
+use hearth_controller::AddressRole;
+use hearth_net::Snapshot;
+use hearth_net::tcp::{Connection, Sockets, connection_counters};
+use std::collections::{BTreeSet, VecDeque};
+use std::io;
+use std::net::IpAddr;
+use std::ops::Bound;
+use std::time::{Duration, Instant};
+
+/// The time between two lists. It grows with the time that listing takes, to keep that below a tenth of a processor.
+const LIST_EVERY: Duration = Duration::from_secs(1);
+const LIST_EVERY_MAX: Duration = Duration::from_secs(10);
+/// The shortest time between two lists, so that hundreds of addresses that move together cause few of them.
+const LIST_PAUSE: Duration = Duration::from_millis(20);
+/// The whole list is repeated for peers that have restarted or lost a datagram: at most this often, and a long one less often.
+const REFRESH_EVERY: Duration = Duration::from_secs(5);
+const REFRESH_PER_CONNECTION: Duration = Duration::from_micros(500);
+
+pub(super) struct Outgoing {
+    /// The addresses that are here.
+    held: BTreeSet<IpAddr>,
+    /// The addresses that have gone since the last list.
+    released: BTreeSet<IpAddr>,
+    /// The addresses that have gone, and whose sockets are destroyed once another node serves them.
+    abandoned: BTreeSet<IpAddr>,
+    listed: BTreeSet<Connection>,
+    /// The kernel's counters before the last list.
+    counters: Option<[u64; 3]>,
+    changes: VecDeque<Entry>,
+    /// Where the running refresh continues.
+    cursor: Option<Bound<Connection>>,
+    listed_at: Instant,
+    list_at: Instant,
+    refresh_at: Instant,
+    send_at: Instant,
+    /// The warnings that were logged. Each is logged once.
+    warnings: BTreeSet<String>,
+}
+
+impl Outgoing {
+    pub(super) fn new(now: Instant) -> Outgoing {
+        let (held, released, abandoned, listed, counters, changes, cursor, warnings) = Default::default();
+        let (listed_at, list_at, refresh_at, send_at) = (now, now, now, now);
+        Outgoing {
+            held,
+            released,
+            abandoned,
+            listed,
+            counters,
+            changes,
+            cursor,
+            listed_at,
+            list_at,
+            refresh_at,
+            send_at,
+            warnings,
+        }
+    }
+
+    pub(super) fn follow(&mut self, addresses: &AddressMap, now: Instant) {
+        let held: BTreeSet<IpAddr> = addresses.iter().filter(|(_, it)| it.role.is_here()).map(|(ip, _)| *ip).collect();
+        self.released.extend(self.held.difference(&held));
+        self.released.retain(|ip| !held.contains(ip) && addresses.contains_key(ip));
+        self.abandoned.retain(|ip| !held.contains(ip) && addresses.contains_key(ip));
+        if held != self.held {
+            self.counters = None;
+        }
+        self.held = held;
+        let has_successor = |ip: &IpAddr| addresses[ip].role == AddressRole::Elsewhere;
+        if !self.released.is_empty() || self.abandoned.iter().any(has_successor) {
+            self.list_at = self.list_at.min(now.max(self.listed_at + LIST_PAUSE));
+        }
+        if self.held.is_empty() && self.released.is_empty() {
+            self.listed.clear();
+        }
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Instant> {
+        let is_sending = !self.changes.is_empty() || self.cursor.is_some();
+        let is_idle = self.held.is_empty() && self.released.is_empty() && self.abandoned.is_empty();
+        let list_at = (!is_idle).then_some(self.list_at);
+        list_at.into_iter().chain(is_sending.then_some(self.send_at)).min()
+    }
+
+    /// Does what is due, and returns the next datagram if at least `pause` has passed since the previous one.
+    pub(super) fn next_datagram(&mut self, addresses: &AddressMap, pause: Duration) -> Option<Vec<u8>> {
+        let began = Instant::now();
+        if began >= self.list_at {
+            if let Err(error) = self.list() {
+                self.warn(format!("waiting clients will not be reset, because TCP sockets cannot be listed: {error}"));
+            }
+            self.list_at = began + (began.elapsed() * 10).clamp(LIST_EVERY, LIST_EVERY_MAX);
+            if let Err(error) = self.destroy_abandoned(addresses) {
+                self.warn(format!(
+                    "the connections to a virtual IP that has moved cannot be closed on this node: {error}"
+                ));
+            }
+        }
+        let now = Instant::now();
+        if now >= self.refresh_at && self.cursor.is_none() && !self.listed.is_empty() {
+            self.cursor = Some(Bound::Unbounded);
+            self.refresh_at = now + REFRESH_EVERY.max(REFRESH_PER_CONNECTION * self.listed.len() as u32);
+        }
+        if now < self.send_at {
+            return None;
+        }
+        let datagram = self.fill()?;
+        self.send_at = now + pause;
+        Some(datagram)
+    }
+
+    /// Fills a datagram with changes, and then with the running refresh.
+    fn fill(&mut self) -> Option<Vec<u8>> {
+        let mut datagram = Datagram::new();
+        while self.changes.front().is_some_and(|entry| datagram.push(*entry)) {
+            self.changes.pop_front();
+        }
+        if let Some(from) = self.cursor.filter(|_| self.changes.is_empty()) {
+            let left_out = self.listed.range((from, Bound::Unbounded)).find(|it| !datagram.push((**it, true)));
+            self.cursor = left_out.map(|connection| Bound::Included(*connection));
+        }
+        datagram.finish()
+    }
+
+    /// Lists the connections, unless they cannot have changed or the previous changes are still being sent.
+    fn list(&mut self) -> io::Result<()> {
+        let counters = connection_counters();
+        let is_unchanged = counters.is_some() && counters == self.counters;
+        if self.released.is_empty() && (self.held.is_empty() || is_unchanged || !self.changes.is_empty()) {
+            return Ok(());
+        }
+        let released = std::mem::take(&mut self.released);
+        self.abandoned.extend(&released);
+        let (mut current, mut is_cut) = (BTreeSet::new(), false);
+        Sockets::open()?.list(|it| {
+            // A client on this node needs no ACK, because its own socket is destroyed.
+            if (self.held.contains(&it.local) || released.contains(&it.local)) && it.remote != it.local {
+                is_cut |= current.len() >= CONNECTIONS_MAX;
+                current.extend((!is_cut).then_some(it));
+            }
+        })?;
+        if is_cut {
+            self.warn(format!(
+                "only {CONNECTIONS_MAX} of this node's client connections will be reset after a failover"
+            ));
+        }
+        (self.counters, self.listed_at) = (counters, Instant::now());
+        self.update(current, &released);
+        Ok(())
+    }
+
+    /// Queues the differences to the previous list, and the whole list of each `released` address.
+    fn update(&mut self, mut current: BTreeSet<Connection>, released: &BTreeSet<IpAddr>) {
+        let is_released = |connection: &&Connection| released.contains(&connection.local);
+        self.changes.extend(current.difference(&self.listed).map(|it| (*it, true)));
+        // A connection that ended after its address had gone has ended without its client's knowledge.
+        self.changes.extend(self.listed.difference(&current).filter(|it| !is_released(it)).map(|it| (*it, false)));
+        self.changes.extend(self.listed.iter().filter(is_released).map(|it| (*it, true)));
+        self.changes.truncate(2 * CONNECTIONS_MAX);
+        current.retain(|connection| !released.contains(&connection.local));
+        self.listed = current;
+    }
+
+    /// Waits for the successor, because the kernel sends a reset that could make a client reconnect to a closed port, and
+    /// because the connections survive if the address returns.
+    fn destroy_abandoned(&mut self, addresses: &AddressMap) -> io::Result<()> {
+        let has_successor = |ip: &IpAddr| addresses.get(ip).is_some_and(|it| it.role == AddressRole::Elsewhere);
+        let mut moved: BTreeSet<IpAddr> = self.abandoned.iter().copied().filter(has_successor).collect();
+        if moved.is_empty() {
+            return Ok(());
+        }
+        self.abandoned.retain(|ip| !moved.contains(ip));
+        // A real server of a load balancer still has the address on lo, and still serves these connections.
+        let snapshot = Snapshot::read()?;
+        moved.retain(|ip| snapshot.holders(*ip).next().is_none());
+        let count = Sockets::open()?.destroy(|connection| moved.contains(&connection.local))?;
+        if count > 0 {
+            tracing::info!("closed {count} local sockets of virtual IPs that have moved");
+        }
+        Ok(())
+    }
+
+    fn warn(&mut self, text: String) {
+        if self.warnings.insert(text.clone()) {
+            tracing::warn!("{text}");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::datagram::decode;
+    use super::*;
+
+    fn connections(ports: std::ops::Range<u16>) -> BTreeSet<Connection> {
+        let (local, remote) = ([10, 0, 0, 50].into(), [10, 0, 0, 7].into());
+        ports.map(|remote_port| Connection { local, local_port: 80, remote, remote_port }).collect()
+    }
+
+    /// Returns the clients' ports of the connections that are sent as open, and of those that are sent as closed.
+    fn sent(outgoing: &mut Outgoing) -> [Vec<u16>; 2] {
+        let entries: Vec<Entry> = std::iter::from_fn(|| outgoing.fill()).flat_map(|it| decode(&it).unwrap()).collect();
+        [true, false].map(|state| entries.iter().filter(|it| it.1 == state).map(|it| it.0.remote_port).collect())
+    }
+
+    #[test]
+    fn changes_are_sent_once_and_a_refresh_repeats_everything() {
+        let (mut outgoing, none) = (Outgoing::new(Instant::now()), BTreeSet::new());
+        outgoing.update(connections(0..1000), &none);
+        assert_eq!(sent(&mut outgoing), [(0..1000).collect(), vec![]]);
+        outgoing.update(connections(2..1001), &none);
+        assert_eq!(sent(&mut outgoing), [vec![1000], vec![0, 1]]);
+        outgoing.cursor = Some(Bound::Unbounded);
+        assert_eq!(sent(&mut outgoing), [(2..1001).collect(), vec![]]);
+    }
+
+    /// Harm: a service that stops after its address has gone aborts its connections, and their clients are never reset.
+    #[test]
+    fn the_last_list_closes_nothing() {
+        let mut outgoing = Outgoing::new(Instant::now());
+        outgoing.update(connections(0..2), &BTreeSet::new());
+        sent(&mut outgoing);
+        outgoing.update(connections(1..3), &[[10, 0, 0, 50].into()].into());
+        assert_eq!(sent(&mut outgoing), [vec![2, 0, 1], vec![]]);
+        assert!(outgoing.listed.is_empty());
+    }
+}
