@@ -52,7 +52,7 @@ fn all_are_executable_and_the_functions_are_not() {
         }
         let mode = entry.metadata().expect("its metadata").permissions().mode();
         let name = entry.file_name().to_string_lossy().into_owned();
-        assert_eq!(mode & 0o111 != 0, name != "shellfuncs", "{name}");
+        assert_eq!(mode & 0o111 != 0, !["shellfuncs", "assigned-functions"].contains(&name.as_str()), "{name}");
         assert!(shell(&format!("sh -n {}", entry.path().display())), "{name}");
         names.push(name);
     }
@@ -68,6 +68,12 @@ fn all_are_executable_and_the_functions_are_not() {
         "MailTo",
         "SendArp",
         "VirtualMAC",
+        // tests/clouds/run tests these five.
+        "assigned-aws",
+        "assigned-azure",
+        "assigned-functions",
+        "assigned-hcloud",
+        "assigned-openstack",
         "portblock",
         "sample",
         "shellfuncs",
