@@ -14,6 +14,9 @@ use std::io::BufRead;
 use std::path::Path;
 use std::time::Duration;
 
+/// The start of a group's reason while its provider has not moved its address yet.
+const WAITING_FOR_PROVIDER: &str = "Waiting for the provider";
+
 pub(crate) fn standby(socket: &Path, options: &MoveOptions) -> Result<Exit, Trouble> {
     let which = which(&options.which)?;
     order(socket, &Request::Standby { which, wait: !options.wait.no_wait }, patience(&options.wait))
@@ -180,7 +183,21 @@ pub(crate) fn seen_from_giver(which: Which) -> Which {
 
 /// Gives the order and says how it ended.
 fn order(socket: &Path, request: &Request, within: Duration) -> Result<Exit, Trouble> {
-    said(given(socket, request, within)?)
+    let exit = said(given(socket, request, within)?)?;
+    let has_moved = matches!(
+        request,
+        Request::Standby { wait: true, .. }
+            | Request::Takeover { wait: true, .. }
+            | Request::Move { wait: true, .. }
+            | Request::Failback { wait: true }
+            | Request::NodeStandby { wait: true, .. }
+    );
+    if has_moved && let Ok(status) = crate::status::fetch(socket, PATIENCE) {
+        for group in status.groups.iter().filter(|group| group.reason.starts_with(WAITING_FOR_PROVIDER)) {
+            write_out(&format!("{}. `hearth status` shows when it is done.\n", clean(&group.reason)))?;
+        }
+    }
+    Ok(exit)
 }
 
 /// Gives the order. Silence after an order is not the same as silence after a question: it may be carried out yet.

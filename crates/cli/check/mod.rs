@@ -1,6 +1,7 @@
 //! `hearth check`: every complaint about the three files, as the daemon would make it, what was understood, and what they
 //! promise.
 
+mod addresses;
 mod balance;
 mod fault;
 mod forecast;
@@ -111,6 +112,13 @@ fn in_order(
         page.heading("Virtual servers, and what is behind them:");
     }
     balance.iter().for_each(|found| found.write(&mut page));
+    let reached = addresses::explain(config);
+    if !reached.is_empty() {
+        page.heading("How clients follow an address:");
+    }
+    for line in reached {
+        page.put(&format!("  * {line}")).end();
+    }
     let mut fenced = promise::fencing(cluster);
     // What would fail at night, by what the devices' programs say of themselves.
     fenced.extend(hearth_runtime::foreseen_fences(&cluster.fencing));

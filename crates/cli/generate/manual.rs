@@ -44,6 +44,7 @@ pub(crate) const MANUALS: &[Manual] = &[
     guide("hearth-services", "databases and web servers", include_str!("../../../docs/services.md")),
     guide("hearth-storage", "DRBD, LVM, NFS, iSCSI", include_str!("../../../docs/storage.md")),
     guide("hearth-load-balancing", "virtual servers (LVS)", include_str!("../../../docs/load-balancing.md")),
+    guide("hearth-addresses", "clouds, routed networks, waiting clients", include_str!("../../../docs/addresses.md")),
     guide("hearth-operations", "moves, changes, upgrades, backups", include_str!("../../../docs/operations.md")),
     guide("hearth-troubleshooting", "symptoms and remedies", include_str!("../../../docs/troubleshooting.md")),
     guide("hearth-events", "what each event means", include_str!("../../../docs/events.md")),

@@ -13,9 +13,16 @@ pub(super) struct Files {
     pub(super) notes: Vec<String>,
 }
 
+/// `has_broadcast` tests the network of an interface of the first machine.
+///
 /// # Errors
-/// The machines share no network, or none of theirs holds the address.
-pub(super) fn files(machines: &[Machine], address: &str, services: &[String]) -> Result<Files, Trouble> {
+/// The machines share no network, none of theirs holds the address, or the test fails.
+pub(super) fn files(
+    machines: &[Machine],
+    address: &str,
+    services: &[String],
+    has_broadcast: &dyn Fn(&Interface) -> Result<bool, Trouble>,
+) -> Result<Files, Trouble> {
     let names: Vec<&str> = machines.iter().map(|machine| machine.name.as_str()).collect();
     let networks = shared(machines);
     if networks.is_empty() {
@@ -23,10 +30,18 @@ pub(super) fn files(machines: &[Machine], address: &str, services: &[String]) ->
         return Err(trouble.help("`ip addr` on each shows its networks; two that all are in are best"));
     }
     let mut ha_cf = format!("node {}\n\n# Heartbeats on every network that all nodes share.\n", names.join(" "));
+    let (address, mut notes) = (placed(&networks, address)?, Vec::new());
     for network in &networks {
         let first = &network[0].name;
-        if network.iter().all(|interface| interface.name == *first) {
+        let has_one_name = network.iter().all(|interface| interface.name == *first);
+        if has_one_name && has_broadcast(network[0])? {
             let _ = writeln!(ha_cf, "bcast {first}");
+        } else if has_one_name {
+            ha_cf.extend(network.iter().map(|interface| format!("ucast {first} {}\n", interface.address)));
+            notes.push(format!(
+                "a test broadcast on {first} did not arrive, so heartbeats use unicast there. In a cloud, ARP does not move \
+                 an address either: see `assigned::` in hearth-addresses(7)"
+            ));
         } else {
             // Each node takes the lines of its own interfaces that lead to another node.
             for (at, own) in network.iter().enumerate() {
@@ -36,7 +51,6 @@ pub(super) fn files(machines: &[Machine], address: &str, services: &[String]) ->
             }
         }
     }
-    let mut notes = Vec::new();
     if networks.len() == 1 {
         notes.push(
             "there is only one path for heartbeats: a second network, or a serial line, is worth its price".into(),
@@ -56,7 +70,7 @@ pub(super) fn files(machines: &[Machine], address: &str, services: &[String]) ->
         ));
     }
     notes.extend(unknown_names(machines));
-    let haresources = format!("{} {}{}\n", names[0], placed(&networks, address)?, services_of(services));
+    let haresources = format!("{} {address}{}\n", names[0], services_of(services));
     Ok(Files { ha_cf, haresources, notes })
 }
 
@@ -140,7 +154,7 @@ mod tests {
     fn three_machines_are_offered_a_stateless_web_server_but_no_stateless_database() {
         let machines = [1, 2, 3].map(|n| told(&format!("web{n}"), &format!("address eth0 10.0.0.{n}/24\n")));
         let services = ["postgresql".into(), "systemd:nginx".into()];
-        let ha_cf = |machines| files(machines, "10.0.0.50", &services).expect("files").ha_cf;
+        let ha_cf = |machines| files(machines, "10.0.0.50", &services, &|_| Ok(true)).expect("files").ha_cf;
         assert!(ha_cf(&machines).ends_with("\n#stateless systemd:nginx\n"));
         assert!(!ha_cf(&machines[..2]).contains("stateless"));
     }
@@ -157,14 +171,14 @@ mod tests {
                 "address eth0 10.0.0.2/24\naddress ens5 10.1.0.2/24\ngateway 10.0.0.254\nknown web1 10.0.0.1\n",
             ),
         ];
-        let files = files(&machines, "10.0.0.50", &["apache2".into()]).expect("files");
+        let files = files(&machines, "10.0.0.50", &["apache2".into()], &|_| Ok(true)).expect("files");
         assert_eq!(files.haresources, "web1 10.0.0.50/24/eth0 apache2\n");
         let lines: Vec<&str> = files.ha_cf.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
         let wanted = ["node web1 web2", "bcast eth0", "ucast eth1 10.1.0.2", "ucast ens5 10.1.0.1", "ping 10.0.0.254"];
         assert_eq!(lines[..5], wanted);
         assert!(matches!(&files.notes[..], [note] if note.starts_with("web1 does not know web2")), "{:?}", files.notes);
         for wrong in ["10.2.0.1", "10.0.0.2", "ten"] {
-            assert!(super::files(&machines, wrong, &[]).is_err(), "{wrong}");
+            assert!(super::files(&machines, wrong, &[], &|_| Ok(true)).is_err(), "{wrong}");
         }
     }
 }

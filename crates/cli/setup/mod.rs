@@ -1,5 +1,6 @@
 //! `hearth setup`: a cluster out of bare machines, over the user's own ssh.
 
+mod broadcast;
 mod files;
 pub(crate) mod join;
 mod steps;
@@ -55,7 +56,8 @@ pub(crate) fn run(options: &SetupOptions) -> Result<Exit, Trouble> {
             );
         }
     }
-    let mut files = files(&machines, &options.address, &options.service)?;
+    let has_broadcast = |interface: &_| broadcast::is_delivered(&machines, interface);
+    let mut files = files(&machines, &options.address, &options.service, &has_broadcast)?;
     let address = options.address.split('/').next().unwrap_or_default();
     trial::try_out(&machines, &mut files, address)?;
     confirm(&machines, &files, options)?;
