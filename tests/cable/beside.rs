@@ -2,6 +2,7 @@
 //! That somebody else takes the address is seen; how fast, and whether two answer for it, is written down and judged by nobody.
 
 mod checks;
+mod clients;
 mod keepalived;
 mod moves;
 mod pacemaker;
