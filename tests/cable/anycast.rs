@@ -40,6 +40,20 @@ fn every_fit_node_has_the_address_with_or_without_a_quorum() {
     bench.order("c", &["node", "online"]);
     await_holders(&bench, "abc");
 
+    let apply = |line: &str| {
+        std::fs::write(bench.cluster.lab.room("a").join("ha.d/haresources"), line).unwrap();
+        bench.cluster.hearth("a", &["apply", "--yes", "-d", "/mnt/ha.d"]).unwrap()
+    };
+    let refused = apply(&LINE.replace("needs::test", "needs::tset"));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("fails on every online node"), "{refused:?}");
+    for (line, holders) in [("# none\n", ""), (LINE, "abc")] {
+        let applied = apply(line);
+        assert!(applied.status.success(), "{applied:?}");
+        await_holders(&bench, holders);
+    }
+    let check = bench.cluster.order("a", &["check", "-d", "/mnt/ha.d"]).unwrap().1;
+    assert!(check.contains("Anycast of 192.0.2.54, 2001:db8::54: on every node that passes needs::test"), "{check}");
+
     bench.cluster.lab.freeze("a").unwrap();
     await_holders(&bench, "bc");
     bench.cluster.lab.thaw("a").unwrap();

@@ -161,6 +161,7 @@ fn reset_clients_no_leaves_the_clients_of_one_address_alone() {
     let (bench, ip) = pair(&format!("{V4} 10.77.0.51/24/eth0"), "reset_clients no 10.77.0.51\n");
     let mut spared = Waiting::connect(&bench, [10, 77, 0, 51].into(), 5);
     let mut waiting = Waiting::connect(&bench, ip, 3);
+    await_list(&bench, 3);
     bench.order("a", &["standby"]);
     waiting.await_reset(&bench);
     await_log(&bench, "b", "resetting 3 client connections");

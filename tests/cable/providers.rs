@@ -80,6 +80,8 @@ impl Cloud {
 #[ignore = "needs root: ./run test"]
 fn a_provider_that_does_not_answer_changes_only_the_status() {
     let cloud = Cloud::new(&["a", "b"], "assigned::test");
+    let check = cloud.bench.cluster.order("a", &["check", "-d", "/mnt/ha.d"]).unwrap().1;
+    assert!(check.contains("10.77.0.50 is requested by assigned::test") && !check.contains("no-program"), "{check}");
     let (bench, began, requests) = (&cloud.bench, now(), cloud.lines("holders").len());
     for (fault, error) in [("refuses-a", "429 rate limit"), ("hangs-a", "2 s")] {
         cloud.set(fault, true);
@@ -116,6 +118,22 @@ fn a_slow_provider_is_an_outage_and_a_late_request_is_corrected() {
     cloud.assign("a");
     cloud.await_holder("b");
     cloud.bench.settled("b");
+}
+
+/// Harm: Hearth undoes what an operator does at the provider during maintenance.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn maintenance_suspends_corrections() {
+    let cloud = Cloud::new(&["a", "b"], "assigned::test");
+    cloud.bench.order("a", &["maintenance", "on"]);
+    let queries = || cloud.lines("calls").iter().filter(|call| call.starts_with("a where")).count();
+    let await_queries = |count: usize| cloud.until("further queries of a", || queries() >= count);
+    await_queries(queries() + 3);
+    cloud.assign("b");
+    await_queries(queries() + 3);
+    assert_eq!(cloud.lines("holders").last().unwrap(), "b");
+    cloud.bench.order("a", &["maintenance", "off"]);
+    cloud.await_holder("a");
 }
 
 /// Harm: without a fence device the address never fails over, or a request that was refused once is never repeated.
@@ -201,7 +219,7 @@ fn the_probe_port_follows_the_group_and_closes_on_a_frozen_node() {
     bench.settled("b");
     await_probes(&bench, [None, Some(true)]);
     bench.cluster.lab.freeze("b").unwrap();
-    // Each probe would take a place in the frozen daemon's backlog, and a full backlog refuses connections, too.
+    // Polling would fill the frozen daemon's backlog, which closes the port even without the guard. So wait out the lifetime.
     bench.watch(ms(1500));
     assert_eq!(probe(&bench, "b"), None);
     await_probes(&bench, [Some(true), None]);

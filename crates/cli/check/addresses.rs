@@ -35,7 +35,7 @@ pub(super) fn explain(config: &Config) -> Vec<String> {
             false => format!("that passes {}", checks.join(" and ")),
         };
         lines.push(format!(
-            "Anycast: {} is on every node {condition}, with or without a quorum. {routing}",
+            "Anycast of {}: on every node {condition}, with or without a quorum. {routing}",
             ips.join(", ")
         ));
     }
@@ -45,6 +45,12 @@ pub(super) fn explain(config: &Config) -> Vec<String> {
         lines.push("ha.cf has no ucast line, but most clouds deliver neither broadcast nor multicast.".to_owned());
     }
     lines
+}
+
+/// Returns true if something other than ARP directs clients to any address.
+pub(super) fn depends_on_others(config: &Config) -> bool {
+    let mut addresses = config.resources.resources().filter_map(|(_, resource)| resource.address());
+    config.addressing.attribute_count() > 0 || addresses.any(|address| address.interface.as_deref() == Some("lo"))
 }
 
 fn resets(config: &Config, addresses: &[&ResourceSpec]) -> Option<String> {

@@ -162,5 +162,8 @@ fn in_order(
             false => page.line(Tone::Bad, &outcome.told()),
         }
     }
+    if addresses::depends_on_others(config) {
+        page.put("  The time that a provider, load balancer or router needs to follow an address comes on top.").end();
+    }
     page.text().to_owned()
 }

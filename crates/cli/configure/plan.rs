@@ -72,6 +72,9 @@ fn plan(socket: &Path, directory: &Path, config: &Config) -> Result<Plan, Troubl
     if !config.graph.checks().is_empty() {
         assumptions.push("the checks of needs:: and prefers:: keep their results, and new ones pass".to_owned());
     }
+    if config.addressing.attribute_count() > 0 {
+        assumptions.push("changes to assigned::, probe:: and everybody take effect too, but are not listed".to_owned());
+    }
     if trace.resumes_management {
         assumptions.push(
             "no parameter was changed while its resource was unmanaged; such a resource will restart now".to_owned(),

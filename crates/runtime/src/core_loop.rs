@@ -34,6 +34,11 @@ const NEWS: usize = 64;
 /// How long nothing but beats must have come before a node counts as resting: what follows a change comes within it.
 const CALM: Duration = Duration::from_secs(1);
 
+/// After computing the address duties, the loop waits this many times as long before it does so again. Otherwise a move of
+/// a thousand addresses would compute them a thousand times.
+const DUTIES_PAUSE_FACTOR: u32 = 50;
+const DUTIES_PAUSE_MAX: Duration = Duration::from_millis(100);
+
 /// What a thread does with the loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pace {
@@ -87,6 +92,8 @@ pub(crate) struct Loop {
     duties: Option<AddressDuties>,
     /// Whether they may have changed since.
     are_duties_stale: bool,
+    /// The earliest time at which they are computed again.
+    duties_due_at: Timestamp,
     halted: bool,
 }
 
@@ -113,6 +120,7 @@ impl Loop {
             listens: true,
             duties: None,
             are_duties_stale: true,
+            duties_due_at: Timestamp::ZERO,
             halted: false,
         };
         let mut voice = this.core.voice.take();
@@ -151,7 +159,11 @@ impl Loop {
 
     /// Passes changed duties to the main thread. Computing them takes time, so the resting thread hands the loop over instead.
     fn publish_duties(&mut self) {
-        if !self.are_duties_stale || !self.may_do(clock::now(), false) {
+        if !self.are_duties_stale {
+            return;
+        }
+        let began = clock::now();
+        if !self.halted && (!self.may_do(began, false) || began < self.duties_due_at) {
             return;
         }
         self.are_duties_stale = false;
@@ -161,6 +173,7 @@ impl Loop {
             // Fails only when the main thread has ended, which ends the daemon.
             let _ = self.core.orders.send(ToMain::Duties(Box::new(duties)));
         }
+        self.duties_due_at = began + (clock::now().since(began) * DUTIES_PAUSE_FACTOR).min(DUTIES_PAUSE_MAX);
     }
 
     pub(crate) fn has_halted(&self) -> bool {
@@ -339,6 +352,7 @@ impl Loop {
             self.core.controller.next_deadline().map(|(due, _)| due),
             voice.media.next_deadline(),
             self.refused.next_deadline(),
+            self.are_duties_stale.then_some(self.duties_due_at),
             self.core.recorder.as_ref().and_then(Recorder::next_deadline),
         ];
         let only_looks = self.more || !voice.changes.is_empty();

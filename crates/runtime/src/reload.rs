@@ -16,7 +16,7 @@ use crate::setup::{DaemonError, Folders, evaluated, parsed, ring, sources};
 use crate::signers::keys_gone;
 use crate::sys;
 use crate::sys::STACK;
-use hearth_config::{ClusterConfig, Config, Graph, ListChange, Sources, reload_refusals, with_devices_of};
+use hearth_config::{Anycast, ClusterConfig, Config, Graph, ListChange, Sources, reload_refusals, with_devices_of};
 use hearth_control::{FileCheck, Reply};
 use hearth_controller::{Precedence, Review};
 use hearth_net::Gate;
@@ -117,6 +117,7 @@ impl Fresh {
     pub(crate) async fn read(running: Running, post: Post, job: Job) -> Files {
         let failed =
             |error: &dyn std::fmt::Display| DaemonError::Configuration(format!("reading them failed: {error}"));
+        let anycast = running.config.addressing.anycast.clone();
         let (keys, folders, graph) =
             (running.config.keys.clone(), running.folders.clone(), running.config.graph.clone());
         let (done, opened) = tokio::sync::oneshot::channel();
@@ -138,7 +139,7 @@ impl Fresh {
         let (fresh, job) = opened.map_err(|error| failed(&error))?;
         let mut fresh = fresh?;
         if matches!(job.edit, Some(Edit::Check(_))) {
-            fresh.check.failing_checks = try_new_checks(&graph, &fresh.config, &folders).await;
+            fresh.check.failing_checks = try_new_checks(&graph, &anycast, &fresh.config, &folders).await;
         }
         let (answer, answered) = tokio::sync::oneshot::channel();
         let (keys_gone, lacking) = (keys_gone(&keys, &fresh.config.keys), std::mem::take(&mut fresh.lacking));
@@ -167,13 +168,24 @@ impl Fresh {
     }
 }
 
-/// Runs each required check that a group does not have in `old` once. Returns those that fail, with the reason.
-pub async fn try_new_checks(old: &Graph, new: &Config, folders: &Folders) -> BTreeMap<String, String> {
+/// Runs each required check once that a group does not have in `old`, or an anycast address in `old_anycast`. Returns those
+/// that fail, with the reason.
+pub async fn try_new_checks(
+    old: &Graph,
+    old_anycast: &[Anycast],
+    new: &Config,
+    folders: &Folders,
+) -> BTreeMap<String, String> {
     let is_new =
         |group, name: &str| old.checks().get(group).is_none_or(|all| all.iter().all(|it| it.attribute != name));
     let checks = new.graph.checks().iter().flat_map(|(group, all)| all.iter().map(move |check| (group, check)));
     let checks = checks.filter(|(group, check)| check.is_required && is_new(*group, &check.attribute));
-    let checks: BTreeMap<&str, Duration> = checks.map(|(_, it)| (it.attribute.as_str(), it.schedule.timeout)).collect();
+    let anycast = new.addressing.anycast.iter().flat_map(|line| {
+        let known = old_anycast.iter().filter(|old| old.addresses == line.addresses).flat_map(|old| &old.checks);
+        line.checks.iter().filter(move |check| known.clone().all(|it| it.attribute != check.attribute))
+    });
+    let checks = checks.map(|(_, check)| check).chain(anycast);
+    let checks: BTreeMap<&str, Duration> = checks.map(|it| (it.attribute.as_str(), it.schedule.timeout)).collect();
     let scripts = &crate::setup::scripts(new, folders);
     let runs = checks.into_iter().map(|(name, timeout)| async move {
         let reason = hearth_agents::node_check::run_once(scripts, name, timeout.min(READ_WITHIN)).await.err()?;

@@ -32,7 +32,7 @@ pub(super) fn try_checks(config: &Config) -> Outcome<BTreeMap<String, String>> {
         state: files::STATE.into(),
         run: "/run/hearth".into(),
     };
-    Ok(runtime.block_on(hearth_runtime::try_new_checks(&hearth_config::Graph::default(), config, &folders)))
+    Ok(runtime.block_on(hearth_runtime::try_new_checks(&hearth_config::Graph::default(), &[], config, &folders)))
 }
 
 pub(super) fn adopt(from: Manager) -> Outcome {

@@ -92,7 +92,7 @@ pub(crate) struct Addresses {
     context: Context,
     scripts: watch::Sender<Arc<Scripts>>,
     duties: watch::Sender<AddressDuties>,
-    /// The addresses that this daemon has added, as opposed to those that it found.
+    /// The addresses that this daemon is adding. Only for those can it assume that the provider points elsewhere.
     added: BTreeSet<ResourceId>,
     reset: reset::Handle,
     /// The settings are the provider and whether this node owns the address.
@@ -125,9 +125,10 @@ impl Addresses {
     }
 
     pub(crate) fn on_duties(&mut self, config: &Config, duties: AddressDuties) {
-        self.added.retain(|id| duties.addresses.contains_key(id));
         self.duties.send_replace(duties);
         self.update(config);
+        let duties = self.duties.borrow();
+        self.added.retain(|id| duties.addresses.get(id).is_some_and(|(_, role)| !role.is_here()));
     }
 
     pub(crate) fn reconfigure(&mut self, config: &Config, scripts: Scripts) {

@@ -26,6 +26,8 @@ const FILE: &str = "served";
 const REST: Duration = Duration::from_secs(60);
 /// Shortest time between two looks: where hundreds of groups move, each event is no reason for one.
 const PAUSE: Duration = Duration::from_millis(50);
+/// The time between two evaluations while a group is unreachable. Only its owner has an event when that ends.
+const UNREACHABLE_EVERY: Duration = Duration::from_secs(1);
 const DAY: u64 = 86_400_000;
 /// Older outages are forgotten.
 const KEPT: u64 = 366 * DAY;
@@ -74,8 +76,10 @@ impl Askers {
     pub(crate) async fn watch_availability(self, post: Post, folder: PathBuf) {
         *self.served.lock().unwrap_or_else(PoisonError::into_inner) = Availability::open(&folder);
         self.state_disk.directory.get_or_init(|| folder.clone());
+        let mut is_unreachable = false;
         loop {
-            let is_due = tokio::time::timeout(REST, self.happened.notified()).await.is_err();
+            let limit = if is_unreachable { UNREACHABLE_EVERY } else { REST };
+            let is_due = tokio::time::timeout(limit, self.happened.notified()).await.is_err() && !is_unreachable;
             if is_due {
                 self.state_disk.measure().await;
             }
@@ -85,6 +89,7 @@ impl Askers {
             self.forget(token);
             let Ok(Some((reply, _))) = told else { continue };
             let Reply::Status { status } = *reply else { continue };
+            is_unreachable = has_unreachable_group(&status);
             if is_member(&status) {
                 let (text, told) = {
                     let mut served = self.served.lock().unwrap_or_else(PoisonError::into_inner);
@@ -108,6 +113,16 @@ impl Askers {
             tokio::time::sleep(PAUSE).await;
         }
     }
+}
+
+/// Returns true if a group counts as starting although all of its members run: it waits for its provider or its probe port.
+fn has_unreachable_group(status: &Status) -> bool {
+    let mut starting: BTreeSet<&str> =
+        status.groups.iter().filter(|group| group.state == "starting").map(|group| group.id.as_str()).collect();
+    for member in status.resources.iter().filter(|member| member.state != "started" && !member.disabled) {
+        starting.remove(member.group.as_str());
+    }
+    !starting.is_empty()
 }
 
 /// Returns true if the local node is a member. Otherwise it knows nothing about the other nodes.
