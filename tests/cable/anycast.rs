@@ -46,7 +46,7 @@ fn every_fit_node_has_the_address_with_or_without_a_quorum() {
     };
     let refused = apply(&LINE.replace("needs::test", "needs::tset"));
     assert!(String::from_utf8_lossy(&refused.stderr).contains("fails on every online node"), "{refused:?}");
-    for (line, holders) in [("# none\n", ""), (LINE, "abc")] {
+    for (line, holders) in [("everybody 192.0.2.55/32/lo needs::true\n", ""), (LINE, "abc")] {
         let applied = apply(line);
         assert!(applied.status.success(), "{applied:?}");
         await_holders(&bench, holders);
