@@ -74,10 +74,10 @@ impl<K: Ord, S: PartialEq> Tasks<K, S> {
     fn run(&mut self, wanted: BTreeMap<K, S>, start: impl Fn(&K, &S) -> JoinHandle<()>) {
         self.0.retain(|key, (settings, _)| wanted.get(key) == Some(settings));
         for (key, settings) in wanted {
-            if !self.0.contains_key(&key) {
-                let task = Task(start(&key, &settings));
-                self.0.insert(key, (settings, task));
-            }
+            self.0.entry(key).or_insert_with_key(|key| {
+                let task = Task(start(key, &settings));
+                (settings, task)
+            });
         }
     }
 }
