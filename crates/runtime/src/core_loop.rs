@@ -6,6 +6,7 @@
 mod hearing;
 mod obey;
 
+use crate::addresses::{LeaseEnd, ListInbox};
 use crate::clock;
 use crate::gatekeeper::Gatekeeper;
 use crate::hidden;
@@ -21,7 +22,7 @@ use crate::voice::{SharedVoice, Voice};
 use crate::volatile::LeaseFile;
 use crate::waiting::Waiting;
 use crate::watchdog::WatchdogThread;
-use hearth_controller::{Controller, Input, Next, Output, PersistBarrier, Precedence};
+use hearth_controller::{AddressDuties, Controller, Input, Next, Output, PersistBarrier, Precedence};
 use hearth_types::Timestamp;
 use std::collections::VecDeque;
 use std::os::fd::AsFd;
@@ -32,6 +33,11 @@ use std::time::Duration;
 const NEWS: usize = 64;
 /// How long nothing but beats must have come before a node counts as resting: what follows a change comes within it.
 const CALM: Duration = Duration::from_secs(1);
+
+/// After computing the address duties, the loop waits this many times as long before it does so again. Otherwise a move of
+/// a thousand addresses would compute them a thousand times.
+const DUTIES_PAUSE_FACTOR: u32 = 50;
+const DUTIES_PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// What a thread does with the loop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +63,8 @@ pub(crate) struct Core {
     pub(crate) persists: mpsc::Sender<Persist>,
     pub(crate) priority: Priority,
     pub(crate) recorder: Option<Recorder>,
+    pub(crate) client_lists: ListInbox,
+    pub(crate) lease_end: LeaseEnd,
 }
 
 pub(crate) struct Loop {
@@ -80,6 +88,12 @@ pub(crate) struct Loop {
     has_news: bool,
     /// Whether any medium is open, as the controller was told.
     listens: bool,
+    /// The duties that the main thread was last given.
+    duties: Option<AddressDuties>,
+    /// Whether they may have changed since.
+    are_duties_stale: bool,
+    /// The earliest time at which they are computed again.
+    duties_due_at: Timestamp,
     halted: bool,
 }
 
@@ -104,6 +118,9 @@ impl Loop {
             waiting: Waiting::new()?,
             has_news: false,
             listens: true,
+            duties: None,
+            are_duties_stale: true,
+            duties_due_at: Timestamp::ZERO,
             halted: false,
         };
         let mut voice = this.core.voice.take();
@@ -128,6 +145,7 @@ impl Loop {
         }
         while !self.halted {
             self.feed_inputs();
+            self.publish_duties();
             let is_calm = |at: Timestamp| pace == Pace::Deciding && clock::now().since(at) > CALM;
             if self.stirred_at.is_none_or(is_calm) {
                 break;
@@ -135,7 +153,27 @@ impl Loop {
             self.wait()?;
             self.turn();
         }
+        self.publish_duties();
         Ok(())
+    }
+
+    /// Passes changed duties to the main thread. Computing them takes time, so the resting thread hands the loop over instead.
+    fn publish_duties(&mut self) {
+        if !self.are_duties_stale {
+            return;
+        }
+        let began = clock::now();
+        if !self.halted && (!self.may_do(began, false) || began < self.duties_due_at) {
+            return;
+        }
+        self.are_duties_stale = false;
+        let duties = self.core.controller.address_duties();
+        if self.duties.as_ref() != Some(&duties) {
+            self.duties = Some(duties.clone());
+            // Fails only when the main thread has ended, which ends the daemon.
+            let _ = self.core.orders.send(ToMain::Duties(Box::new(duties)));
+        }
+        self.duties_due_at = began + (clock::now().since(began) * DUTIES_PAUSE_FACTOR).min(DUTIES_PAUSE_MAX);
     }
 
     pub(crate) fn has_halted(&self) -> bool {
@@ -217,11 +255,12 @@ impl Loop {
     }
 
     fn take(&mut self, news: News) {
-        if !matches!(news, News::Input(_)) && !self.may_do(clock::now(), false) {
+        if !matches!(news, News::Input(_) | News::ClientList(_)) && !self.may_do(clock::now(), false) {
             return self.put_off.push_back(news);
         }
         match news {
             News::Input(input) => self.feed(*input),
+            News::ClientList(bytes) => self.core.voice.take().send_client_list(self.core.peers.local().clone(), bytes),
             News::Interfaces => {
                 self.core.voice.take().mend(true);
                 self.core.gate.interfaces_changed();
@@ -313,6 +352,7 @@ impl Loop {
             self.core.controller.next_deadline().map(|(due, _)| due),
             voice.media.next_deadline(),
             self.refused.next_deadline(),
+            self.are_duties_stale.then_some(self.duties_due_at),
             self.core.recorder.as_ref().and_then(Recorder::next_deadline),
         ];
         let only_looks = self.more || !voice.changes.is_empty();
