@@ -1,0 +1,53 @@
+---
+# The cluster raises its protocol version 15 s after the last upgrade, and `hearth apply` may depend on that.
+- name: Ask the cluster what would change
+  ansible.builtin.command:
+    argv: "{{ _hearth_apply_command + ['--dry-run'] }}"
+  register: _hearth_dry_run
+  until: _hearth_is_upgraded is not defined or 'protocol version' not in _hearth_dry_run.stderr
+  retries: 15
+  delay: 2
+  when: _hearth_is_leader | bool
+  check_mode: false
+  changed_when: false
+  failed_when: false
+
+- name: Evaluate the plan
+  ansible.builtin.set_fact:
+    _hearth_plan: "{{ _hearth_result.stdout | from_json if _hearth_result.rc in [0, 1] else {'changed': false, 'restart_needed': false} }}"
+    _hearth_apply_later: "{{ _hearth_needs_upgrade | bool }}"
+    _hearth_refusal: >-
+      {{ '' if _hearth_result.rc in [0, 1] or _hearth_needs_upgrade | bool or (_hearth_is_unavailable | bool and _hearth_has_files | bool)
+      else _hearth_result.stderr }}
+  vars:
+    _hearth_result: "{{ hostvars[_hearth_leader]._hearth_dry_run }}"
+    _hearth_has_files: "{{ _hearth_running | rejectattr('has_files') | list | length == 0 }}"
+    # Exit code 3 is from a release without `hearth apply`, and 5 from a cluster without quorum.
+    _hearth_is_too_old: "{{ _hearth_result.rc == 3 or (_hearth_result.rc > 1 and 'protocol version' in _hearth_result.stderr) }}"
+    _hearth_is_unavailable: "{{ _hearth_is_too_old | bool or _hearth_result.rc == 5 }}"
+    _hearth_needs_upgrade: >-
+      {{ _hearth_is_upgraded is not defined and _hearth_upgrades | length > 0 and _hearth_stopped | length == 0 and not _hearth_has_files | bool
+      and (_hearth_is_too_old | bool or _hearth_running | rejectattr('installed_accepts') | list | length > 0) }}
+
+- name: Check that the cluster accepts the change
+  ansible.builtin.assert:
+    that: _hearth_errors | length == 0
+    fail_msg: "{{ _hearth_errors | join(' ') }}"
+    quiet: true
+  vars:
+    _hearth_removed: "{{ _hearth_local.cluster_nodes | difference(_hearth_local.configured_nodes) }}"
+    _hearth_edited: "{{ _hearth_running | rejectattr('has_files') | map(attribute='name') | list }}"
+    _hearth_errors: >-
+      {{ (_hearth_removed | map('regex_replace', '^(.+)$', 'The role does not remove nodes: run `hearth node remove \\1` first. Nothing was changed.') | list)
+      or ([_hearth_refusal] if _hearth_refusal else [])
+      or (['This change needs a restart of hearthd, which moves groups. Set hearth_allow_restart to accept that.']
+      + _hearth_plan.notes | select('search', 'only after a restart') | list
+      if _hearth_plan.restart_needed and not hearth_allow_restart | bool else [])
+      or (['The files on ' ~ _hearth_edited | join(', ') ~ ' have edits that were never applied. Undo them, or set hearth_force to overwrite them.']
+      if _hearth_edited and not _hearth_plan.changed and not _hearth_apply_later else []) }}
+  when: _hearth_is_leader | bool
+
+- name: Report that the plan depends on the upgrade
+  ansible.builtin.debug:
+    msg: The installed release cannot apply this configuration, so it will be planned and applied after the upgrade.
+  when: _hearth_is_leader | bool and _hearth_apply_later

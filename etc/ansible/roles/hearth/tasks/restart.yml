@@ -1,0 +1,6 @@
+---
+- name: Restart hearthd on {{ _hearth_host }}
+  hearth_daemon:
+    action: restart
+    timeout: "{{ hearth_timeout }}"
+  when: inventory_hostname == _hearth_host
