@@ -22,10 +22,12 @@ clean_hosts() {
         put "$name" /root/.ssh/authorized_keys 600 <"$LAB/key.pub"
     done
     mkdir -p "$LAB/play/"{group_vars/all,host_vars} "$LAB/sockets"
+    echo test >"$LAB/play/vault-password"
     cat >"$LAB/play/ansible.cfg" <<CONFIG
 [defaults]
 roles_path = $ROLES
 remote_user = deploy
+vault_password_file = $LAB/play/vault-password
 interpreter_python = /usr/bin/python3
 [ssh_connection]
 pipelining = true
@@ -41,7 +43,7 @@ CONFIG
 
 end_ansible() {
     local code=$? socket
-    [ $code = 0 ] || tail -n 25 "$LAB/play/output" | cut -c1-1200 >&2 || true
+    [ $code = 0 ] || grep -E '"msg"|"stderr"|ERROR|^fatal|: ok=' "$LAB/play/output" | tail -n 25 | cut -c1-1200 >&2 || true
     for socket in "$LAB"/sockets/*; do
         [ ! -S "$socket" ] || ssh -F /dev/null -S "$socket" -O exit host 2>/dev/null || true
     done
@@ -53,13 +55,17 @@ end_ansible() {
 inventory() { printf '%s\n' "$@" >"$LAB/play/inventory"; }
 as_json() { python3 -c 'import json, sys; print(json.dumps({sys.argv[1]: sys.argv[2]}))' "$@"; }
 set_variable() { as_json "$@" >"$LAB/play/group_vars/all/$1.json"; }
+set_vault_variable() {
+    printf %s "$2" | ansible_tool ansible-vault encrypt_string --stdin-name "$1" 2>"$LAB/play/output" | cat >"$LAB/play/group_vars/all/$1.yml"
+}
 unset_variable() { rm "$LAB/play/group_vars/all/$1.json"; }
+
+ansible_tool() { client env LC_ALL=C.UTF-8 ANSIBLE_CONFIG="$LAB/play/ansible.cfg" ANSIBLE_HOME="$LAB/play/home" PYTHONDONTWRITEBYTECODE=1 "$@"; }
 
 # Runs the playbook with the most verbose output that people paste into bug reports. All output is collected in play/log.
 play() {
     local code=0
-    client env LC_ALL=C.UTF-8 ANSIBLE_CONFIG="$LAB/play/ansible.cfg" ANSIBLE_HOME="$LAB/play/home" PYTHONDONTWRITEBYTECODE=1 \
-        ansible-playbook -vvv --diff --inventory "$LAB/play/inventory" "$LAB/play/play.yml" "$@" </dev/null >"$LAB/play/verbose" 2>&1 || code=$?
+    ansible_tool ansible-playbook -vvv --diff --inventory "$LAB/play/inventory" "$LAB/play/play.yml" "$@" </dev/null >"$LAB/play/verbose" 2>&1 || code=$?
     cat "$LAB/play/verbose" >>"$LAB/play/log"
     grep -vE '^<|^Using module|^Pipelining|^task path' "$LAB/play/verbose" >"$LAB/play/output"
     ! compgen -G "$LAB/*/root/var/cache/hearth-ansible.*" || fail "a staging directory was left behind"

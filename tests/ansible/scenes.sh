@@ -3,6 +3,8 @@
 
 scene_install() {
     clean_hosts "$1" "$2" web1 web2
+    # Delay comes with the package, so check mode must find it there.
+    set_variable hearth_haresources "web1 $VIP/24/eth0 systemd:nginx Delay::0::0"
     predicts "a new cluster"
     changes "a new cluster"
     require "a healthy cluster" is_well web2
@@ -48,6 +50,7 @@ scene_bad_input() {
     refuses "hearth_package cannot be read" -e hearth_package="$LAB/text.deb"
     refuses "hearth_ha_cf, line 4" -e "$(as_json hearth_ha_cf "$HA_CF"$'\ndeadtime soon')"
     refuses "hearth_haresources, line 1" -e "$(as_json hearth_haresources "web7 $VIP")"
+    refuses "No node has this agent. hearth_haresources, line 1" -e "$(as_json hearth_haresources "web1 $VIP ngnix")"
     as_json hearth_haresources "web2 $VIP" >"$LAB/play/host_vars/web2.json"
     refuses "hearth_haresources must be the same on all hosts"
     rm "$LAB/play/host_vars/web2.json"
@@ -147,7 +150,8 @@ scene_secrets() {
     refuses "Give the key in hearth_authkeys a new number"
     set_variable hearth_authkeys $'auth 2\n2 sha255 Zq7kR2vXw9LmT4pYc8HbN3sD'
     refuses "hearth_authkeys, line 2"
-    set_variable hearth_authkeys $'auth 2\n2 aes-siv Zq7kR2vXw9LmT4pYc8HbN3sD'
+    unset_variable hearth_authkeys
+    set_vault_variable hearth_authkeys $'auth 2\n2 aes-siv Zq7kR2vXw9LmT4pYc8HbN3sD'
     predicts "another key"
     changes "another key"
     for name in web1 web2; do
@@ -194,6 +198,7 @@ scene_upgrade() {
 
     set_variable hearth_package "$new"
     set_variable hearth_haresources "web1 $VIP/24/eth0 systemd:nginx"$'\nweb2 10.77.0.51/24/eth0'
+    refuses "cannot apply the new \`wire_version\`" -e "$(as_json hearth_ha_cf "$HA_CF"$'\nwire_version 6')"
     predicts "an upgrade"
     changes "an upgrade, and a change that needs it"
     require "the new version" test "$(installed_version web1) $(installed_version web2)" = "90.1-1 90.1-1"
@@ -248,6 +253,30 @@ scene_nodes() {
     changes "the removed node again"
     require "a healthy third node" is_well web3
     end_service_watch "changing the nodes"
+}
+
+# A cluster in which `hearth apply` is unavailable, first because of its protocol version and then for lack of quorum.
+scene_without_apply() {
+    clean_hosts "$1" "$2" web1 web2 web3
+    inventory web1 web2 web3
+    set_variable hearth_ha_cf "${HA_CF/web2/web2 web3}"$'\nwire_version 5'
+    set_variable hearth_haresources "web1 $VIP/24/eth0"
+    changes "a new cluster with protocol version 5"
+    is_idempotent "with protocol version 5"
+    refuses "protocol version 5 is in use" -e "$(as_json hearth_haresources "web2 $VIP/24/eth0")"
+
+    local name
+    for name in web1 web2 web3; do
+        on $name sh -c 'sed -i /wire_version/d /etc/ha.d/ha.cf && hearth reload' >/dev/null
+    done
+    set_variable hearth_ha_cf "${HA_CF/web2/web2 web3}"
+    within 60 "the protocol version is raised" on web1 hearth history
+    on web2 systemctl stop hearthd
+    on web3 systemctl stop hearthd
+    within 30 "web1 has lost quorum" on web1 sh -c 'hearth status --json | grep "\"quorum\": false"'
+    refuses "quorum" -e "$(as_json hearth_haresources "web2 $VIP/24/eth0")"
+    changes "starting the majority"
+    within 30 "the cluster is healthy" is_well web3
 }
 
 scene_firewall() {

@@ -7,6 +7,7 @@ Writes only into the staging directory, also in check mode. The result contains 
 
 import json
 import os
+import re
 import shlex
 from typing import Any, Dict, List, Optional, Tuple
 
@@ -103,6 +104,11 @@ def describe(diagnostic: Dict[str, Any]) -> str:
     return f"{location}: {diagnostic['text']}" + (f" ({diagnostic['help']})." if diagnostic["help"] else ".")
 
 
+def wire_version_of(ha_cf: Optional[str]) -> Optional[str]:
+    match = re.search(r"^\s*wire_version[\s,]+(\d+)", ha_cf or "", re.IGNORECASE | re.MULTILINE)
+    return match.group(1) if match else None
+
+
 def inspect_daemon(module: Any, status: Dict[str, Any], config: str) -> Dict[str, Any]:
     hearth.require_installed_daemon(module)
     needs_restart = hearth.needs_restart(module)
@@ -116,6 +122,7 @@ def inspect_daemon(module: Any, status: Dict[str, Any], config: str) -> Dict[str
     paths = [os.path.join(hearth.DIRECTORY, name) for name in hearth.FILES]
     return {
         "needs_restart": needs_restart,
+        "needs_pin": wire_version_of(module.params["ha_cf"]) not in (None, wire_version_of(hearth.read(hearth.DIRECTORY + "/ha.cf"))),
         "needs_key": bool(wanted) and hearth.terminated(wanted) != current,
         "cluster_nodes": [node["name"].lower() for node in status["nodes"]],
         "live_nodes": hearth.live_nodes(status),
@@ -148,6 +155,7 @@ def main() -> None:
     node.update(
         name=report["local"].lower(),
         configured_nodes=[it["name"].lower() for it in report["nodes"]],
+        missing_agents=[describe(it) for it in report["complaints"] if it["code"] == "unknown-script"],
         running=status is not None,
         has_key=os.path.exists(hearth.AUTHKEYS),
         has_files=all(text == hearth.read(os.path.join(config, name)) for name, text in current.items()),
@@ -158,6 +166,10 @@ def main() -> None:
         refuse(module, "hearthd is starting or stopping, and does not respond. See `journalctl -u hearthd`.")
     elif current["ha.cf"] and hearth.FOOTER not in current["ha.cf"] and not module.params["force"]:
         refuse(module, "This stopped node has an ha.cf that the role did not write. Set hearth_force to replace its files.")
+    # For running nodes, the plan has these warnings.
+    for diagnostic in [] if status else report["complaints"]:
+        if diagnostic["level"] == "warning":
+            module.warn(f"{node['name']}: {describe(diagnostic).replace(config, hearth.DIRECTORY)}")
     module.exit_json(changed=False, node=node)
 
 

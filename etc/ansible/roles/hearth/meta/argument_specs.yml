@@ -33,7 +33,7 @@ argument_specs:
         type: bool
         default: false
       hearth_force:
-        description: Pass --force to hearth apply, and overwrite files that were edited by hand.
+        description: Accept missing agents, and overwrite files that were edited by hand.
         type: bool
         default: false
       hearth_message:

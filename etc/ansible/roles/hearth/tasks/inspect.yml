@@ -8,7 +8,7 @@
   vars:
     _hearth_unknown: "{{ query('ansible.builtin.varnames', '^hearth_') | difference(_hearth_variables) }}"
     _hearth_errors: >-
-      {{ _hearth_unknown | map('regex_replace', '^(.+)$', 'The role has no variable \\1.') | list
+      {{ (['The role has no variable ' ~ _hearth_unknown | join(', ') ~ '.'] if _hearth_unknown else [])
       + ([] if query('ansible.builtin.vars', *_hearth_text_variables) | reject('string') | list | length == 0
       else [_hearth_text_variables | join(', ') ~ ' must be strings: the content of the file.'])
       + ([] if 1 <= hearth_timeout | int <= 86400 else ['hearth_timeout must be from 1 to 86400.'])
@@ -89,3 +89,15 @@
   vars:
     _hearth_unheard: "{{ _hearth_running | map(attribute='name') | difference(_hearth_local.live_nodes) }}"
   when: _hearth_local.running
+
+# In a running cluster, `hearth apply` checks this.
+- name: Check that each resource has its agent on some node
+  ansible.builtin.assert:
+    that: _hearth_missing | default('', true) | length == 0
+    fail_msg: "No node has this agent. {{ _hearth_missing }} Set hearth_force to start the cluster anyway. Nothing was changed."
+    quiet: true
+  vars:
+    _hearth_missing: >-
+      {% for agent in _hearth_local.missing_agents if _hearth_hosts | selectattr('missing_agents', 'contains', agent) | list == _hearth_hosts %}
+      {{- agent }} {% endfor %}
+  when: _hearth_running | length == 0 and not hearth_force | bool

@@ -38,11 +38,13 @@
     _hearth_removed: "{{ _hearth_local.cluster_nodes | difference(_hearth_local.configured_nodes) }}"
     _hearth_edited: "{{ _hearth_running | rejectattr('has_files') | map(attribute='name') | list }}"
     _hearth_errors: >-
-      {{ (_hearth_removed | map('regex_replace', '^(.+)$', 'The role does not remove nodes: run `hearth node remove \\1` first. Nothing was changed.') | list)
+      {{ (['The role does not remove nodes: run `hearth node remove ' ~ _hearth_removed[0] ~ '` first.'] if _hearth_removed else [])
       or ([_hearth_refusal] if _hearth_refusal else [])
       or (['This change needs a restart of hearthd, which moves groups. Set hearth_allow_restart to accept that.']
       + _hearth_plan.notes | select('search', 'only after a restart') | list
       if _hearth_plan.restart_needed and not hearth_allow_restart | bool else [])
+      or (['The installed release cannot apply the new `wire_version` before the upgrade. Write it into ha.cf on every node and load it first.']
+      if _hearth_apply_later and _hearth_local.needs_pin else [])
       or (['The files on ' ~ _hearth_edited | join(', ') ~ ' have edits that were never applied. Undo them, or set hearth_force to overwrite them.']
       if _hearth_edited and not _hearth_plan.changed and not _hearth_apply_later else []) }}
   when: _hearth_is_leader | bool
