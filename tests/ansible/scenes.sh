@@ -274,7 +274,7 @@ scene_without_apply() {
     on web2 systemctl stop hearthd
     on web3 systemctl stop hearthd
     within 30 "web1 has lost quorum" on web1 sh -c 'hearth status --json | grep "\"quorum\": false"'
-    refuses "quorum" -e "$(as_json hearth_haresources "web2 $VIP/24/eth0")"
+    refuses "The cluster has no quorum" -e "$(as_json hearth_haresources "web2 $VIP/24/eth0")"
     changes "starting the majority"
     within 30 "the cluster is healthy" is_well web3
 }

@@ -9,6 +9,9 @@
     loop_var: _hearth_path
   when: _hearth_local.running
 
+- name: Require that the files are restricted
+  ansible.builtin.import_tasks: barrier.yml
+
 # Hearth masks passwords in the diff.
 - name: Show the plan
   ansible.builtin.debug:
@@ -25,6 +28,9 @@
   when: _hearth_is_leader | bool and _hearth_plan.changed and not ansible_check_mode
   changed_when: _hearth_applied.rc == 0
   failed_when: _hearth_applied.rc not in [0, 1]
+
+- name: Require that the configuration is applied
+  ansible.builtin.import_tasks: barrier.yml
 
 # If this run is interrupted, the next one will find the mark and complete the restarts.
 - name: Mark the daemons that need a restart

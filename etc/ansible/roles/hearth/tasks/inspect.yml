@@ -7,9 +7,12 @@
     quiet: true
   vars:
     _hearth_unknown: "{{ query('ansible.builtin.varnames', '^hearth_') | difference(_hearth_variables) }}"
+    # Before ansible-core 2.19, an encrypted string has a type of its own.
+    _hearth_wrong_types: >-
+      {{ query('ansible.builtin.vars', *_hearth_text_variables) | reject('string') | map('type_debug') | reject('search', 'Vault') | list }}
     _hearth_errors: >-
       {{ (['The role has no variable ' ~ _hearth_unknown | join(', ') ~ '.'] if _hearth_unknown else [])
-      + ([] if query('ansible.builtin.vars', *_hearth_text_variables) | reject('string') | list | length == 0
+      + ([] if _hearth_wrong_types | length == 0
       else [_hearth_text_variables | join(', ') ~ ' must be strings: the content of the file.'])
       + ([] if 1 <= hearth_timeout | int <= 86400 else ['hearth_timeout must be from 1 to 86400.'])
       + ([] if ansible_play_batch | length == ansible_play_hosts | length
@@ -48,6 +51,9 @@
     allow_restart: "{{ hearth_allow_restart }}"
     force: "{{ hearth_force }}"
   register: _hearth_inspected
+
+- name: Require that all hosts accept the configuration
+  ansible.builtin.import_tasks: barrier.yml
 
 - name: Check that the hosts are exactly the nodes
   ansible.builtin.assert:
@@ -101,3 +107,6 @@
       {% for agent in _hearth_local.missing_agents if _hearth_hosts | selectattr('missing_agents', 'contains', agent) | list == _hearth_hosts %}
       {{- agent }} {% endfor %}
   when: _hearth_running | length == 0 and not hearth_force | bool
+
+- name: Require that all hosts have passed the checks
+  ansible.builtin.import_tasks: barrier.yml

@@ -1,4 +1,9 @@
 ---
+- name: Record the hosts that must complete each step
+  ansible.builtin.set_fact:
+    _hearth_participants: "{{ ansible_play_batch }}"
+    _hearth_step: 0
+
 # A failure on one host must stop all hosts, or a bad package would reach the whole cluster.
 - name: Manage the cluster
   any_errors_fatal: true
@@ -13,6 +18,9 @@
     - name: Install the package on stopped nodes
       ansible.builtin.include_tasks: install.yml
       when: not _hearth_local.running and _hearth_local.needs_install
+
+    - name: Require that all stopped nodes have the package
+      ansible.builtin.import_tasks: barrier.yml
 
     # This comes before an upgrade, so that a new `wire_version` line is in force by then.
     - name: Change the running cluster

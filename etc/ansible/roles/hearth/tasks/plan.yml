@@ -18,7 +18,7 @@
     _hearth_apply_later: "{{ _hearth_needs_upgrade | bool }}"
     _hearth_refusal: >-
       {{ '' if _hearth_result.rc in [0, 1] or _hearth_needs_upgrade | bool or (_hearth_is_unavailable | bool and _hearth_has_files | bool)
-      else _hearth_result.stderr }}
+      else ('The cluster has no quorum. Start its nodes with unchanged variables first. ' if _hearth_result.rc == 5 else '') ~ _hearth_result.stderr }}
   vars:
     _hearth_result: "{{ hostvars[_hearth_leader]._hearth_dry_run }}"
     _hearth_has_files: "{{ _hearth_running | rejectattr('has_files') | list | length == 0 }}"
@@ -53,3 +53,6 @@
   ansible.builtin.debug:
     msg: The installed release cannot apply this configuration, so it will be planned and applied after the upgrade.
   when: _hearth_is_leader | bool and _hearth_apply_later
+
+- name: Require that the plan is accepted
+  ansible.builtin.import_tasks: barrier.yml

@@ -13,6 +13,9 @@
   when: _hearth_is_leader | bool and not ansible_check_mode
   no_log: true
 
+- name: Require that the first node is running
+  ansible.builtin.import_tasks: barrier.yml
+
 - name: Start the nodes that join it
   hearth_daemon:
     action: join
@@ -20,8 +23,14 @@
     authkeys: "{{ hostvars[_hearth_leader]._hearth_key.content | default('') | b64decode }}"
   when: not _hearth_is_leader | bool and not _hearth_local.running
 
+- name: Require that all nodes have started
+  ansible.builtin.import_tasks: barrier.yml
+
 - name: Wait until all nodes are online
   hearth_daemon:
     action: wait
     timeout: "{{ hearth_timeout }}"
     all_groups: "{{ _hearth_running | length == 0 }}"
+
+- name: Require that all nodes are online
+  ansible.builtin.import_tasks: barrier.yml

@@ -17,3 +17,6 @@
         action: wait
         timeout: "{{ hearth_timeout }}"
         groups: "{{ _hearth_before.started_groups }}"
+
+- name: Require that the upgrade has succeeded
+  ansible.builtin.import_tasks: barrier.yml
