@@ -132,7 +132,7 @@ scene_secrets() {
     set_variable hearth_ha_cf "$HA_CF"$'\n'"$device=Zq7first"
     changes "a new cluster with a random key"
     require "the password in ha.cf" has_line web2 ha.cf Zq7first
-    key=$(on web2 awk '/sha256/ { print $3 }' /etc/ha.d/authkeys)
+    key=$(on web2 sed -n 's/^1 sha256 //p' /etc/ha.d/authkeys)
     secrets+=(-e "$key" -e "$(on web2 base64 -w0 /etc/ha.d/authkeys)")
     begin_service_watch
 

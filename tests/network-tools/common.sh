@@ -79,6 +79,7 @@ observe() {
     await_replies 250
     kill "${watchers[@]}"
     wait "${watchers[@]}" 2>/dev/null || true
+    # shellcheck disable=SC2034 # The exit handler of the hosts reads it.
     OBSERVERS=()
     GAP=$(printf '%s\n' "$(longest_gap $VIP4)" "$(longest_gap $VIP6)" | sort -n | tail -1)
     OWN_GAP=$(longest_gap $OWN)
