@@ -116,7 +116,7 @@ fn an_idle_standby_is_fenced_and_comes_home() {
 fn a_node_that_runs_something_is_not_fenced_for_a_drill() {
     let bench = fence::bench();
     match bench.cluster.ask("b", &Request::FenceIdle { node: "a".into() }, PATIENCE).unwrap() {
-        Reply::Refused { reason, .. } => assert!(reason.contains("a runs 10.77.0.50/24/eth0"), "{reason}"),
+        Reply::Refused { reason, .. } => assert!(reason.contains("a is running 10.77.0.50/24/eth0"), "{reason}"),
         other => panic!("{other:?}"),
     }
     let words = ["drill", "10.77.0.50", "--fence", "a", "--window", "00:00-00:00", "--yes", "--keep", "/mnt/drills"];

@@ -32,6 +32,12 @@ pub(crate) const MANUALS: &[Manual] = &[
     guide("hearth-concepts", "nodes, groups, leases and epochs", include_str!("../../../docs/concepts.md")),
     guide("hearth-security", "authentication, encryption, permissions", include_str!("../../../docs/security.md")),
     guide("hearth-install", "requirements and files", include_str!("../../../docs/install.md")),
+    guide("hearth-ansible", "installing and upgrading with Ansible", include_str!("../../../docs/ansible.md")),
+    guide(
+        "hearth-network-tools",
+        "network managers, firewalls, SELinux",
+        include_str!("../../../docs/network-tools.md"),
+    ),
     guide("hearth-migration", "taking over a running cluster", include_str!("../../../docs/migration.md")),
     guide("hearth-from-keepalived", "coming from keepalived", include_str!("../../../docs/from-keepalived.md")),
     guide("hearth-from-pacemaker", "coming from Pacemaker", include_str!("../../../docs/from-pacemaker.md")),

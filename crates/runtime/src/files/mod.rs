@@ -147,7 +147,7 @@ mod tests {
             ("ha.cf", "a device, and not a file"),
             ("haresources", "a named pipe, and not a file"),
             ("resources.crm", "longer than 1 MB"),
-            ("authkeys", "a folder, and not a file"),
+            ("authkeys", "a directory, and not a file"),
         ];
         assert_eq!(lines.len(), expected.len(), "{error}");
         for (line, (name, why)) in lines.iter().zip(expected) {
