@@ -9,8 +9,9 @@ use std::path::Path;
 
 const SOURCES: [&str; 2] = ["crates/controller/src", "crates/director/src/machine.rs"];
 
-/// String literals that look like event names, but are alerts, node states or serde options.
-const NOT_EVENTS: &str = "kebab-case node-back split-healed fence-device-stale resource-failed never-seen one-way";
+/// String literals that look like event names, but are alerts, node states, attribute values or serde options.
+const NOT_EVENTS: &str =
+    "kebab-case node-back split-healed fence-device-stale resource-failed never-seen one-way drained";
 
 /// The variants of `Severity` with their headings, most severe first.
 const SEVERITIES: [(&str, &str); 4] =
@@ -21,7 +22,8 @@ const INDIRECT: [(&str, &str); 3] = [
     ("Error", "disk-failed superseded"),
     (
         "Warning",
-        "disk-slow node-restarted paused real-server-down real-server-held table-put-right virtual-server-lost",
+        "anycast-withdrawn disk-slow node-restarted paused real-server-down real-server-held table-put-right \
+         virtual-server-lost",
     ),
     (
         "Info",
@@ -55,7 +57,7 @@ fn events(code: &str) -> BTreeMap<&str, usize> {
         let marker = format!("Severity::{severity},");
         let direct = code.split(&marker).skip(1).filter_map(|rest| name_at(rest.trim_start()));
         let indirect = INDIRECT.iter().filter(|it| it.0 == *severity).flat_map(|it| it.1.split_whitespace());
-        for name in direct.chain(indirect) {
+        for name in direct.chain(indirect).filter(|name| !NOT_EVENTS.split(' ').any(|other| other == *name)) {
             assert!(code.contains(&format!("\"{name}\"")), "{name} is no longer emitted: remove it from INDIRECT");
             events.entry(name).or_insert(rank);
         }
