@@ -29,5 +29,5 @@ scene_everyday() {
     says web2 "unknown keyword 'garbage'" "hearth status | head -n 1"
     says web2 "web is running on web2" "hearth why web"
     on web2 hearth stop --all
-    ! holds web1 10.77.0.51 && ! holds web2 10.77.0.50 || fail "an address is left after stop --all"
+    if holds web1 10.77.0.51 || holds web2 10.77.0.50; then fail "an address is left after stop --all"; fi
 }

@@ -185,6 +185,10 @@ impl Media {
         });
         let Some((port, lane)) = found else { return };
         if port.lanes[lane].leads_here {
+            // A send may have failed while this node lacked the address. Nothing else would clear that error.
+            if port.open.is_some() {
+                port.lanes[lane].report(None, changes);
+            }
             return;
         }
         let result = match &mut port.open {
