@@ -37,7 +37,7 @@ fn an_address_returns_only_after_a_later_member_has_stopped() {
     world.finish("stop 10.0.0.1", None);
     world.rights(ALL);
     assert_eq!(world.under_way(), ["stop one"]);
-    assert_eq!(world.waits("10.0.0.1").as_deref(), Some("it waits for one"));
+    assert_eq!(world.waits("10.0.0.1").as_deref(), Some("it is waiting for one"));
 }
 
 /// Harm: one process is promoted and demoted at the same time.
