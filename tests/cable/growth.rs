@@ -7,6 +7,7 @@ use crate::figures::record_growth;
 use crate::idle::{cpu_ns, wakes};
 use crate::places::Place;
 use hearth_lab::{Client, Cluster, Observer, Space, now, wait_until};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const SETTLED: Duration = Duration::from_secs(3);
@@ -38,13 +39,20 @@ fn by_network(machine: &Space) -> u64 {
     line.split_whitespace().next().unwrap().parse().unwrap()
 }
 
-/// At rest a daemon reads from nothing but its line.
+/// Returns the bytes that an idle daemon has read from its line. Only the thread that lists clients reads anything else.
 fn by_line(machine: &Space) -> u64 {
-    let read = |pid| {
-        let counts = std::fs::read_to_string(format!("/proc/{pid}/io")).unwrap();
+    let read = |task: &Path| {
+        let counts = std::fs::read_to_string(task.join("io")).unwrap();
         counts.lines().find_map(|line| line.strip_prefix("rchar: ")?.parse::<u64>().ok()).unwrap()
     };
-    daemons(machine).map(read).sum()
+    let lists_clients = |task: &PathBuf| std::fs::read_to_string(task.join("comm")).is_ok_and(|it| it == "clients\n");
+    let from_line = |pid| {
+        let process = PathBuf::from(format!("/proc/{pid}"));
+        let threads = std::fs::read_dir(process.join("task")).unwrap().flatten().map(|thread| thread.path());
+        let other: u64 = threads.filter(lists_clients).map(|thread| read(&thread)).sum();
+        read(&process) - other
+    };
+    daemons(machine).map(from_line).sum()
 }
 
 /// Harm: each heartbeat has a node look at all others, and a large cluster is busy with itself.
