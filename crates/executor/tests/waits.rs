@@ -135,3 +135,38 @@ fn a_dependent_stops_only_with_the_last_instance_of_a_clone() {
         assert_eq!(world.actions(A_WHILE), expected, "the other instance runs {other}");
     }
 }
+
+#[test]
+fn a_stop_that_follows_a_start_waits_for_that_start_but_not_for_a_stop() {
+    let text = "order o Optional: two:start one:stop symmetrical=false";
+    let mut world = running(&["one", "two"], 1, text);
+    world.decide(Entry::Assign { group: "two".into(), node: world::ME.into(), reason: "test".into() });
+    world.unassign("one");
+    assert_eq!(world.under_way(), ["start two"]);
+
+    let mut world = running(&["one", "two"], 2, text);
+    world.unassign("two");
+    world.unassign("one");
+    assert_eq!(world.under_way(), ["stop two", "stop one"]);
+}
+
+/// Harm: the address at the start of a group goes first, and with it the link between the group and its predecessor.
+#[test]
+fn a_stop_waits_for_the_rest_of_the_group_of_a_stopped_dependent() {
+    let mut world = running(&["one", "10.0.0.1 two"], 2, "order o Mandatory: one 10.0.0.1");
+    world.rights(NOTHING);
+    world.finish("stop 10.0.0.1", None);
+    assert_eq!(world.under_way(), ["stop two"]);
+}
+
+/// Harm: a disk is stopped under a database that `on_fail block` has left running.
+#[test]
+fn a_blocked_dependent_in_another_group_keeps_its_predecessor_up() {
+    let mut world = running(&["two", "one"], 2, "order o Mandatory: two one");
+    let blocks = Failing { on_fail: Some(OnFail::Block), ..Failing::default() };
+    world.handle(ExecutorInput::Failing(FailurePolicy::new(Failing::default(), [("one".into(), blocks)].into())));
+    world.fail_monitor("one");
+    world.actions(A_WHILE);
+    world.unassign("two");
+    assert_eq!(world.actions(A_WHILE), [""; 0]);
+}
