@@ -26,7 +26,7 @@ impl Reader<'_> {
         [ASSIGNED, PROBE].contains(&name) && self.environment.script(name).is_none()
     }
 
-    /// Adds these words of a group. `addresses` holds its virtual IPs, each with the offset of its word.
+    /// Adds these words of a group. `addresses` holds its virtual IPs, each with its offset in the file.
     pub(super) fn add_addressing(
         &mut self,
         group: &GroupId,

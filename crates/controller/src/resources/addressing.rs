@@ -62,7 +62,7 @@ impl AddressDuties {
     }
 }
 
-/// What is known about the provider of a virtual IP on this node.
+/// The state of a virtual IP at its provider, as this node knows it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProviderState {
     /// This node is a standby, with the error of its latest query.

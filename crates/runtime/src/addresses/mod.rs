@@ -38,7 +38,7 @@ impl LeaseEnd {
     }
 }
 
-/// What all tasks of this module share.
+/// The state that all tasks of this module share.
 #[derive(Clone)]
 struct Context {
     post: Post,

@@ -31,7 +31,7 @@ pub(super) struct Outgoing {
     /// The kernel's counters before the last list.
     counters: Option<[u64; 3]>,
     changes: VecDeque<Entry>,
-    /// Where the running refresh continues.
+    /// The position at which the running refresh continues.
     cursor: Option<Bound<Connection>>,
     listed_at: Instant,
     list_at: Instant,
