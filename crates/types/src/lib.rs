@@ -49,4 +49,4 @@ pub const OLDEST_WIRE_VERSION: u8 = 1;
 /// Newest wire version of the first release: every daemon that is met reads it.
 pub const RELEASED_WIRE_VERSION: u8 = 4;
 /// Newest wire version that this code reads and writes. What each one brought stands in `docs/operations.md`.
-pub const NEWEST_WIRE_VERSION: u8 = 6;
+pub const NEWEST_WIRE_VERSION: u8 = 7;

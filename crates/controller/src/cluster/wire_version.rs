@@ -7,7 +7,7 @@
 use crate::Severity;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
-use hearth_cib::{Entry, MemberState, Speaks};
+use hearth_cib::{Entry, MemberState, OVERRIDES_FROM, Speaks};
 use hearth_membership::PeerView;
 use hearth_types::{NodeName, RELEASED_WIRE_VERSION, Timestamp};
 use hearth_wire::{Heartbeat, NEWEST_VERSION, OLDEST_VERSION};
@@ -185,7 +185,12 @@ impl Cluster {
     /// The next version, if every node of the record speaks it.
     fn next_wire(&self) -> Option<(u8, Entry)> {
         let version = self.record_with_pending()?.wire_version.saturating_add(1);
-        Some((version, Entry::RaiseWire { version, stated: self.all_speak(version)? }))
+        let raise = |version| Some(Entry::RaiseWire { version, stated: self.all_speak(version)? });
+        // Versions 6 and 7 encode packets alike, so one entry can take both steps.
+        match raise(version + 1).filter(|_| version == OVERRIDES_FROM) {
+            Some(second) => Some((version + 1, Entry::Batch(vec![raise(version)?, second]))),
+            None => Some((version, raise(version)?)),
+        }
     }
 
     /// What the nodes of the record say that they speak, if all speak that version.
