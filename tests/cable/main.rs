@@ -64,6 +64,7 @@ mod soak;
 mod standby;
 mod start;
 mod three;
+mod timers;
 mod tutorial;
 mod upgrade;
 mod witness;

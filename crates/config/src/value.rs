@@ -199,8 +199,19 @@ impl Timing {
     /// L = 4/5 D, the span of a lease.
     #[inline]
     pub fn lease(&self) -> Duration {
-        self.deadtime * 4 / 5
+        lease_of(self.deadtime)
     }
+}
+
+/// Returns the length of a lease under `deadtime`.
+#[inline]
+pub fn lease_of(deadtime: Duration) -> Duration {
+    deadtime * 4 / 5
+}
+
+/// Returns the kernel lifetime of an ungated virtual IP: 5/4 of the lease, rounded up to whole seconds (R-LEASE-11).
+pub fn address_lifetime(lease: Duration) -> Duration {
+    Duration::from_secs(((lease * 5 / 4).as_millis().div_ceil(1000) as u64).max(1))
 }
 
 impl PingTarget {

@@ -91,6 +91,16 @@ impl Controller {
         self.node.resources.address_duties(&self.node.cluster)
     }
 
+    /// Returns the present length of this node's lease. No [`Output::GateTick`] holds for longer.
+    pub fn lease(&self) -> Duration {
+        self.node.cluster.lease()
+    }
+
+    /// Returns true if a resource may be active on this node.
+    pub fn holds_resources(&self) -> bool {
+        self.node.resources.executor().holds_anything()
+    }
+
     /// How often a heartbeat is due.
     pub fn keepalive(&self) -> Duration {
         self.node.cluster.config().cluster.timing.keepalive

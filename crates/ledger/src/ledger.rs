@@ -111,6 +111,9 @@ pub struct Ledger {
     /// Ticks for which something has waited and nothing was decided.
     waited: usize,
     pub(crate) marks: Marks,
+    /// A note that waits for the next write.
+    #[serde(default)]
+    pub(crate) deferred_deadtimes: Option<crate::Deadtimes>,
     /// A write failed: nothing that this run promises can be kept (R-LEDGER-3).
     pub(crate) stopped: bool,
 }
@@ -142,6 +145,7 @@ impl Clone for Ledger {
             inviting: self.inviting.clone(),
             waited: self.waited,
             marks: self.marks.clone(),
+            deferred_deadtimes: self.deferred_deadtimes.clone(),
             stopped: self.stopped,
         };
         if let Some(state) = copy.durable.epoch.as_mut() {
@@ -194,6 +198,7 @@ impl Ledger {
             inviting: None,
             waited: 0,
             marks,
+            deferred_deadtimes: None,
             stopped: false,
         };
         ledger.load_epoch();

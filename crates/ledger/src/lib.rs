@@ -34,5 +34,5 @@ pub use draft::Draft;
 pub use learners::is_learner_of;
 pub use ledger::{Ledger, LedgerOut, Params, Relation};
 pub use message::{Join, LedgerMessage, RivalOffer};
-pub use notes::SpentAssignments;
+pub use notes::{Deadtimes, SpentAssignments};
 pub use storage::Item;

@@ -14,6 +14,7 @@ const HEARD_PEER: &str = "heard-other";
 const FORK_WEIGHT: &str = "fork-weight";
 const MISMATCHED_CONFIG: &str = "other-files";
 const REFUSED_VERSION: &str = "wire-given-up";
+const LONGEST_DEADTIMES: &str = "longest-deadtimes";
 const SPENT: &str = "spent";
 const STOPPED: &str = "hint-stopped";
 const PEER_ADDRESSES: &str = "hint-peer-addresses";
@@ -22,6 +23,9 @@ const NODE_ADDRESSES: &str = "hint-own-pings";
 
 /// For each resource, the newest assignment under which this node has reported it stopped.
 pub type SpentAssignments = BTreeMap<ResourceId, AssignmentId>;
+
+/// For each node, a deadtime in milliseconds.
+pub type Deadtimes = BTreeMap<NodeName, u32>;
 
 impl Ledger {
     /// Returns true if the peer was heard after this node began to run alone (R-MEM-8).
@@ -72,6 +76,29 @@ impl Ledger {
     /// Stores [`Ledger::spent_assignments`].
     pub fn set_spent_assignments(&mut self, epoch: &EpochName, spent: &SpentAssignments) {
         self.set_value(SPENT, Some((epoch, spent)));
+    }
+
+    /// Returns the longest deadtime under which each node may still hold a lease (R-LEASE-14).
+    pub fn longest_deadtimes(&self) -> Option<Deadtimes> {
+        self.value(LONGEST_DEADTIMES)
+    }
+
+    /// Stores [`Ledger::longest_deadtimes`].
+    pub fn set_longest_deadtimes(&mut self, deadtimes: &Deadtimes) {
+        self.deferred_deadtimes = None;
+        self.set_value(LONGEST_DEADTIMES, Some(deadtimes));
+    }
+
+    /// Stores [`Ledger::longest_deadtimes`] together with the next write, for a change that nothing has to wait for.
+    pub fn defer_longest_deadtimes(&mut self, deadtimes: &Deadtimes) {
+        self.deferred_deadtimes = Some(deadtimes.clone());
+    }
+
+    /// Adds the deferred notes to the write that is being prepared.
+    pub(crate) fn write_deferred_notes(&mut self) {
+        if let Some(deadtimes) = self.deferred_deadtimes.take() {
+            self.set_longest_deadtimes(&deadtimes);
+        }
     }
 
     /// Returns true if the previous daemon stopped all resources before it exited.
@@ -149,13 +176,14 @@ mod tests {
     use std::time::Duration;
 
     /// The notes as released daemons store them.
-    const STORED: [(&str, &str); 9] = [
+    const STORED: [(&str, &str); 10] = [
         ("fork-weight", "3"),
         ("heard-other", "yes"),
         ("hint-own-pings", r#"{"10.0.0.2":"b"}"#),
         ("hint-peer-addresses", r#"["b",["10.0.0.2"]]"#),
         ("hint-peer-watchdog", r#"["b",4001]"#),
         ("hint-stopped", "yes"),
+        ("longest-deadtimes", r#"{"a":2000,"b":20000}"#),
         ("other-files", "18446744073709551615"),
         ("spent", r#"[{"number":2,"founder":"a","nonce":9},{"db":7}]"#),
         ("wire-given-up", "6"),
@@ -178,6 +206,8 @@ mod tests {
         ledger.set_mismatched_config(Some(u64::MAX));
         ledger.set_spent_assignments(&epoch, &spent);
         ledger.set_refused_version(Some(6));
+        let deadtimes: Deadtimes = [(a.clone(), 2000), (b.clone(), 20_000)].into();
+        ledger.set_longest_deadtimes(&deadtimes);
         assert_eq!(STORED.map(|(key, _)| (key, ledger.note(key).unwrap_or_default())), STORED);
 
         assert!(ledger.has_heard_peer() && ledger.has_stopped_cleanly());
@@ -186,6 +216,7 @@ mod tests {
         assert_eq!((ledger.peer_addresses(&b), ledger.peer_watchdog(&b)), ([address].into(), Some(Some(4001))));
         assert_eq!((ledger.peer_addresses(&a), ledger.peer_watchdog(&a)), ([].into(), None));
         assert_eq!(ledger.spent_assignments(), Some((epoch, spent)));
+        assert_eq!(ledger.longest_deadtimes(), Some(deadtimes));
 
         STORED.iter().for_each(|(key, _)| ledger.set_note(key, ""));
         assert!(!ledger.has_heard_peer() && ledger.mismatched_config().is_none() && ledger.refused_version().is_none());

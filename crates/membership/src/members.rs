@@ -219,7 +219,7 @@ impl Members {
             peer.last_heartbeat = Some(heartbeat.clone());
         }
         if let Some(report) = ours.filter(|_| first_copy) {
-            peer.take_report(at, report, by.deadtime);
+            peer.take_report(at, heartbeat, report, by.deadtime);
         }
         judge(&heartbeat.from, peer, &by, out);
         true
@@ -369,6 +369,7 @@ impl Members {
                 vouch: may_vouch.then_some(peer.newest),
                 alive: None,
                 beyond: None,
+                granted_ms: None,
             });
         }
         reports

@@ -74,6 +74,9 @@ pub struct PeerView {
     pub newest: MessageNumber,
     /// The newest of our message numbers that it has vouched for, in any incarnation with its current identity.
     pub vouched: Option<MessageNumber>,
+    /// The deadtime, in milliseconds, that it granted with that acknowledgement (R-LEASE-14).
+    #[serde(default)]
+    pub granted_ms: Option<u32>,
     /// When the newest of its heartbeats that we vouched for arrived, whatever its incarnation.
     pub(crate) last_vouched_at: Option<Timestamp>,
     /// Its newest heartbeat.
@@ -133,6 +136,7 @@ impl PeerView {
             heard_us_at: Timestamp::ZERO,
             newest: MessageNumber(0),
             vouched: None,
+            granted_ms: None,
             last_vouched_at: None,
             last_heartbeat: None,
             links: BTreeMap::new(),
@@ -211,13 +215,22 @@ impl PeerView {
     }
 
     /// Takes what its newest heartbeat says of us, received `at`; an older one changes nothing.
-    pub(crate) fn take_report(&mut self, at: Timestamp, report: &PeerReport, deadtime: Duration) {
+    pub(crate) fn take_report(
+        &mut self,
+        at: Timestamp,
+        heartbeat: &Heartbeat,
+        report: &PeerReport,
+        deadtime: Duration,
+    ) {
         let age = Duration::from_micros(report.age_us.into());
         if age < deadtime {
             self.heard_us_at = self.heard_us_at.max(at.before(age));
         }
         // A missing vouch renews nothing, but does not shorten the lease: the voter counts from its last vouch (R-LEASE-1).
-        self.vouched = self.vouched.max(report.vouch);
+        if report.vouch.is_some() && report.vouch >= self.vouched {
+            self.vouched = report.vouch;
+            self.granted_ms = Some(report.granted_ms.unwrap_or(heartbeat.deadtime_ms));
+        }
     }
 
     /// Forgets its vouches if this heartbeat is newer and has another identity: they were those of another voter.

@@ -48,6 +48,7 @@ fn heartbeat(number: u64, heard: u64) -> Heartbeat {
         vouch: Some(MessageNumber(heard)),
         alive: None,
         beyond: None,
+        granted_ms: None,
     };
     beat::of_b(THEIRS, number, Some(report))
 }

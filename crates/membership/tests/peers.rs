@@ -48,6 +48,7 @@ fn beat(incarnation: Incarnation, number: u64, names: Incarnation, heard: u64, a
         vouch: Some(MessageNumber(heard)),
         alive: None,
         beyond: None,
+        granted_ms: None,
     };
     Heartbeat { admission: Some(Admission(1)), ..beat::of_b(incarnation, number, Some(report)) }
 }

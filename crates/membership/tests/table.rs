@@ -97,6 +97,7 @@ impl World {
             vouch: Some(heard),
             alive: None,
             beyond: None,
+            granted_ms: None,
         });
         let heartbeat = Arc::new(beat::of_b(run, number, report));
         self.members.heard(at(self.now), at(self.now), link, &heartbeat, &mut self.changes);

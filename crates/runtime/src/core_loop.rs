@@ -90,7 +90,9 @@ pub(crate) struct Loop {
     listens: bool,
     /// The duties that the main thread was last given.
     duties: Option<AddressDuties>,
-    /// Whether they may have changed since.
+    /// Whether resources were active here, as the main thread was last notified.
+    holds_resources: bool,
+    /// Whether either may have changed since.
     are_duties_stale: bool,
     /// The earliest time at which they are computed again.
     duties_due_at: Timestamp,
@@ -119,6 +121,7 @@ impl Loop {
             has_news: false,
             listens: true,
             duties: None,
+            holds_resources: false,
             are_duties_stale: true,
             duties_due_at: Timestamp::ZERO,
             halted: false,
@@ -167,6 +170,11 @@ impl Loop {
             return;
         }
         self.are_duties_stale = false;
+        let holds_resources = self.core.controller.holds_resources();
+        if std::mem::replace(&mut self.holds_resources, holds_resources) != holds_resources {
+            // Fails only when the main thread has ended, which ends the daemon.
+            let _ = self.core.orders.send(ToMain::HoldsResources(holds_resources));
+        }
         let duties = self.core.controller.address_duties();
         if self.duties.as_ref() != Some(&duties) {
             self.duties = Some(duties.clone());
@@ -307,7 +315,6 @@ impl Loop {
         drop(voice);
         self.core.peers.change(&config.cluster.nodes);
         self.core.priority.change(config.cluster.realtime.then_some(config.cluster.rtprio));
-        self.core.gate.set_lease(config.cluster.timing.lease());
         if let Some(gate) = gate {
             // It stands before a heartbeat says so; the beat that follows lets what is held answer.
             for input in self.core.gate.stand(gate) {

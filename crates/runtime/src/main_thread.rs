@@ -21,6 +21,7 @@ use crate::setup::{DaemonError, Folders, scripts};
 use crate::slots::{Claims, Pill, Slots};
 use hearth_agents::process::Reaper;
 use hearth_agents::runner::Agents;
+use hearth_agents::script::SuspendInhibitor;
 use hearth_config::{Config, FenceKind};
 use hearth_control::Reply;
 use hearth_controller::{Input, Output};
@@ -54,6 +55,7 @@ pub(crate) struct Main {
     slots: Slots,
     manuals: fences::Manuals,
     claims: Claims,
+    suspend: SuspendInhibitor,
     askers: Askers,
     answers: Answers,
     events: EventLog,
@@ -117,6 +119,7 @@ impl Main {
             slots,
             manuals: fences::Manuals::default(),
             claims,
+            suspend: SuspendInhibitor::default(),
             answers: Answers::start(askers.clone()),
             askers,
             events: EventLog::new(),
@@ -161,6 +164,7 @@ impl Main {
                             ToMain::Output(output) => reason = self.obey(*output).or(reason),
                             ToMain::GivesUp(ips) => self.agent.give_up_soon(&ips),
                             ToMain::Duties(duties) => self.addresses.on_duties(&self.config, *duties),
+                            ToMain::HoldsResources(holds) => self.suspend.set_inhibited(holds),
                             ToMain::LastWords(what, done) => {
                                 tracing::error!("resetting this machine now: {what} has not stopped");
                                 self.history.sync(done);

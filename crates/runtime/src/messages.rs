@@ -21,6 +21,8 @@ pub(crate) enum ToMain {
     GivesUp(Vec<IpAddr>),
     /// The duties have changed.
     Duties(Box<AddressDuties>),
+    /// Whether a resource may be active on this node. Sent at each change.
+    HoldsResources(bool),
     /// The machine is about to reset itself, for it cannot stop these: logs it, and then drops the end of a channel.
     LastWords(String, mpsc::Sender<()>),
 }

@@ -151,6 +151,8 @@ pub enum Act {
     WrongKey(usize, bool),
     /// A program is installed that speaks wire versions up to this one; the daemon is it from its next start (R-WIRE-6).
     Package(usize, u8),
+    /// The node's ha.cf gets this deadtime. A running daemon reloads it, or keeps the old one until its restart if it objects.
+    Deadtime(usize, Duration),
     /// A second machine with the name of this one talks on the network.
     Clone(usize, bool),
 }
@@ -320,6 +322,7 @@ pub fn parse(layout: &Layout, line: &str) -> Result<Act, NotAnAct> {
         "node-remove" => Act::NodeRemove(node(1)?, node(2)?),
         "wrong-key" => Act::WrongKey(node(1)?, rest(2) == "on"),
         "package" => Act::Package(node(1)?, u8::try_from(number(2)?).map_err(|_| refused())?),
+        "deadtime" => Act::Deadtime(node(1)?, span(words.get(2).ok_or_else(refused)?)?),
         "clone" => Act::Clone(node(1)?, rest(2) == "on"),
         _ => return Err(refused()),
     })
@@ -403,6 +406,7 @@ impl Act {
             }
             Act::WrongKey(node, wrong) => format!("wrong-key {} {}", name(node), on(wrong)),
             Act::Package(node, version) => format!("package {} {version}", name(node)),
+            Act::Deadtime(node, deadtime) => format!("deadtime {} {}ms", name(node), deadtime.as_millis()),
             Act::Clone(node, there) => format!("clone {} {}", name(node), on(there)),
         }
     }

@@ -3,7 +3,7 @@
 use crate::act::{Act, SwitchMode};
 use crate::agent::Flaw;
 use crate::disk::DiskMode;
-use crate::faults::{blind, flapping, lists, rare, restores, stuck};
+use crate::faults::{blind, flapping, lists, rare, restores, stuck, timers};
 use crate::layout::{Layout, LinkKind, address, filesystem, group, ms, script};
 use crate::rng::Rng;
 use crate::swarm::{Run, Step};
@@ -75,6 +75,7 @@ pub fn draw(seed: u64, nodes: Option<usize>) -> Run {
     let list = lists::draw(&mut Rng::new(seed, "changes of the list"), &layout, &mut steps);
     // The last: whoever knows what a disk has forgotten is there when it comes back, with its cables in.
     restores::draw(&mut Rng::new(seed, "restores"), &layout, &mut steps);
+    timers::draw(&mut Rng::new(seed, "timers"), &layout, &mut steps);
     Run { seed, layout, steps, lost, list }
 }
 

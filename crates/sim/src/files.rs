@@ -6,6 +6,7 @@ use crate::queue::What;
 use crate::world::World;
 use hearth_controller::Input;
 use hearth_types::NodeName;
+use std::time::Duration;
 
 impl World {
     /// The files of a machine become those of a variant; a daemon that runs reads them at once.
@@ -16,6 +17,7 @@ impl World {
         }
         let machine = &mut self.site.machines[node];
         config.cluster.wire_version = machine.config.cluster.wire_version;
+        config.cluster.timing.deadtime = machine.config.cluster.timing.deadtime;
         config.cluster.permits = machine.config.cluster.permits;
         config.cluster.tiebreaker_disk.clone_from(&machine.config.cluster.tiebreaker_disk);
         config.cluster.nodes.clone_from(&machine.config.cluster.nodes);
@@ -24,6 +26,13 @@ impl World {
         if self.read_files(node).is_empty() {
             self.tell_homes(node);
         }
+    }
+
+    /// Changes the deadtime in a node's ha.cf, and reloads its daemon.
+    pub(crate) fn set_deadtime(&mut self, node: usize, deadtime: Duration) {
+        self.site.longest_deadtime = self.site.longest_deadtime.max(deadtime);
+        self.site.machines[node].config.cluster.timing.deadtime = deadtime;
+        self.read_files(node);
     }
 
     /// Schedules [`hearth_controller::Output::WriteResources`]. The text must be that of a variant.

@@ -19,7 +19,7 @@ pub enum Mutant {
     VisibleBeforeDurable,
     /// The lease of the daemon before never ends.
     StaleLease,
-    /// Node a takes over without waiting: its deadtime is an eighth of the others'.
+    /// Node a has an eighth of the others' deadtime, and the heartbeats conceal the difference.
     Impatient,
     /// Node a believes replayed packets: they are renumbered so that no window refuses them.
     AcceptsReplays,

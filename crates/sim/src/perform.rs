@@ -63,6 +63,7 @@ impl World {
             Act::StepClock(node, seconds) => self.site.machines[*node].clock.wall_step_ms += seconds * 1000,
             Act::WrongKey(node, wrong) => self.site.machines[*node].wrong_key = *wrong,
             Act::Package(node, version) => self.site.machines[*node].package = *version,
+            Act::Deadtime(node, deadtime) => self.set_deadtime(*node, *deadtime),
             Act::Clone(node, there) => self.clone_machine(*node, *there),
             Act::Cut { .. }
             | Act::Split(_)

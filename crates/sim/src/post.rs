@@ -106,6 +106,11 @@ impl World {
                 let addresses = self.site.layout.resources().into_iter().filter(|spec| spec.address().is_some());
                 Arc::make_mut(heartbeat).unservable = addresses.map(|spec| spec.id).collect();
             }
+            Message::Heartbeat(heartbeat) if self.site.mutant == Some(Mutant::Impatient) => {
+                let heartbeat = Arc::make_mut(heartbeat);
+                heartbeat.deadtime_ms = self.site.machines[0].config.cluster.timing.deadtime.as_millis() as u32;
+                heartbeat.peers.iter_mut().for_each(|report| report.granted_ms = Some(u32::MAX));
+            }
             Message::Heartbeat(heartbeat) if self.site.mutant == Some(Mutant::ForgetsNextVoters) => {
                 Arc::make_mut(heartbeat).statement.iter_mut().for_each(|statement| statement.next.clear());
             }

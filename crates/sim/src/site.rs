@@ -31,6 +31,8 @@ pub struct Site {
     pub now: Timestamp,
     /// What the cluster is made of.
     pub layout: Layout,
+    /// The longest deadtime that any node has had. Operators are told that a failover may take that long.
+    pub longest_deadtime: std::time::Duration,
     /// Its machines, by number.
     pub machines: Vec<Machine>,
     /// Its links.
@@ -104,6 +106,7 @@ impl Site {
             machines,
             shared: Bytes::new(&layout.names),
             keys: None,
+            longest_deadtime: layout.timing.deadtime,
             layout,
             orders: BTreeMap::new(),
             failed_agents: BTreeSet::new(),

@@ -46,11 +46,12 @@ pub struct Run {
 }
 
 impl Run {
-    /// The same with fence devices that cannot be queried, since a query shifts what happens by some milliseconds: for a seed
-    /// that was picked because of a coincidence.
+    /// Returns the same run with equal timers and with fence devices that cannot be queried. Both shift what happens, which
+    /// would spoil a seed that was picked because of a coincidence.
     #[must_use]
     pub fn plain(mut self) -> Run {
         (self.layout.fence_agents, self.layout.starts_alone) = (false, false);
+        self.steps.retain(|step| !matches!(step.act, Act::Deadtime(..)));
         self
     }
 }

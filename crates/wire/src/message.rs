@@ -265,6 +265,11 @@ pub struct PeerReport {
     /// in the ledger is taken (R-LEDGER-3).
     #[n(7)]
     pub beyond: Option<u64>,
+    /// The longest deadtime, in milliseconds, from which the peer may derive a lease on this acknowledgement (R-LEASE-14).
+    /// `None` means the sender's own deadtime.
+    #[n(8)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub granted_ms: Option<u32>,
 }
 
 impl Heartbeat {

@@ -117,6 +117,8 @@ struct SecondPeer {
     alive: Option<bool>,
     #[n(7)]
     beyond: Option<u64>,
+    #[n(8)]
+    granted_ms: Option<u32>,
 }
 
 impl From<&Heartbeat> for SecondMessage {
@@ -231,6 +233,7 @@ impl Names {
             vouch: peer.vouch,
             alive: peer.alive,
             beyond: peer.beyond,
+            granted_ms: peer.granted_ms,
         }
     }
 
@@ -252,6 +255,7 @@ impl Names {
             vouch: peer.vouch,
             alive: peer.alive,
             beyond: peer.beyond,
+            granted_ms: peer.granted_ms,
         })
     }
 }

@@ -89,6 +89,12 @@ fn packets() -> Vec<(String, Vec<u8>)> {
         .collect();
     let mut trailing = minicbor::to_vec(&beat).expect("encodes");
     trailing.push(0);
+    let mut granting = newer_heartbeat();
+    granting.peers[0].granted_ms = Some(20_000);
+    list.push((
+        "heartbeat that grants another deadtime".into(),
+        sealed_in(2, &home, &Message::Heartbeat(granting.into())),
+    ));
     let hostile = [
         ("segment", sealed(&home, &segment(20))),
         ("empty", vec![]),

@@ -29,7 +29,9 @@ impl Rules {
         let next = state.accepted_end(voter).or(record.switched.then_some(record.voters));
         // An owner that is there too is told nothing by that.
         let next = next.filter(|_| self.keeps(Part::SaysNext) && !state.record(A).switched);
-        state.vouches[voter] = Some(Vouch { age: 0, next });
+        let granted = if self.keeps(Part::OnlyGranted) { state.configured } else { self.lease };
+        state.vouches[voter] = Some(Vouch { age: 0, granted, next });
+        state.machines[voter].longest = state.machines[voter].longest.max(state.configured);
         state.machines[voter].vouched = 0;
     }
 
@@ -37,8 +39,8 @@ impl Rules {
     fn carried_by(&self, state: &State, list: Voters) -> Ticks {
         let left = |voter: Node| match voter {
             A if self.refuses(state, A) => 0,
-            A => self.lease,
-            _ => state.vouches[voter].map_or(0, |vouch| self.lease - vouch.age),
+            A => state.configured,
+            _ => state.vouches[voter].map_or(0, |vouch| vouch.granted.min(state.configured).saturating_sub(vouch.age)),
         };
         let mut left: Vec<Ticks> = list.nodes().map(left).collect();
         left.sort_unstable_by(|one, other| other.cmp(one));
@@ -100,7 +102,8 @@ impl Rules {
     /// the youngest of them 1.05 L has passed since it last vouched; the epoch is as old.
     pub(crate) fn is_proven(&self, state: &State) -> bool {
         let record = state.truth();
-        let wait = if self.keeps(Part::Twentieth) { self.lease } else { self.lease - 1 };
+        let lease = if self.keeps(Part::LongestLease) { state.known_longest } else { self.voters_lease() };
+        let wait = if self.keeps(Part::Twentieth) { lease } else { lease - 1 };
         let stated = record.voters.nodes().filter_map(|voter| state.stated[voter]);
         let ages: Vec<Ticks> = stated.filter(|it| it.admission >= record.admission).map(|it| it.age).collect();
         let old = ages.iter().filter(|age| **age >= wait).count();

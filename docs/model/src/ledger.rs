@@ -100,6 +100,7 @@ impl Rules {
         let machine = &mut state.machines[voter];
         machine.promised = number;
         machine.accepted = Some((number, entry));
+        machine.reported = machine.longest;
         if let Entry::Lost(admission) = entry {
             machine.revoked = machine.revoked.max(admission);
         }
@@ -126,6 +127,8 @@ impl Rules {
         if usize::from(slot) != state.log.len() || count < majority(voters.nodes().count()) {
             return;
         }
+        let reported = voters.nodes().filter(has).map(|node| state.machines[node].reported);
+        state.known_longest = reported.fold(state.known_longest, u8::max);
         state.log.push(entry);
         for (at, round) in state.rounds.iter_mut().enumerate() {
             let Some(round) = round else { continue };

@@ -37,11 +37,17 @@ pub enum Part {
     LeaseAgain,
     /// R-LEASE-5
     AssignmentAgain,
+    /// R-LEASE-14
+    LongestLease,
+    /// R-LEASE-14
+    StoredGrant,
+    /// R-LEASE-14
+    OnlyGranted,
 }
 
 impl Part {
     /// Every part without which there are two owners.
-    pub const NEEDED: [Part; 15] = [
+    pub const NEEDED: [Part; 18] = [
         Part::AtOnce,
         Part::ForEver,
         Part::DurableFirst,
@@ -57,6 +63,9 @@ impl Part {
         Part::EpochAge,
         Part::LeaseAgain,
         Part::AssignmentAgain,
+        Part::LongestLease,
+        Part::StoredGrant,
+        Part::OnlyGranted,
     ];
 
     /// All rules but this one, in the smallest world that shows what it is for.
@@ -64,6 +73,7 @@ impl Part {
         let clause = self.text().0;
         let world = match clause {
             "R-LEASE-12" => Rules::whole().without_crash(),
+            "R-LEASE-14" => Rules::whole().in_one_epoch().with_unequal_timers(),
             _ => Rules::whole().in_one_epoch(),
         };
         world.with_lease(2).without(self)
@@ -88,6 +98,9 @@ impl Part {
             Part::ProofFirst => ("R-LEASE-12", "a proof under way is finished before a reconfiguration"),
             Part::LeaseAgain => ("R-LEASE-5", "immediately before it acts the owner re-checks its lease"),
             Part::AssignmentAgain => ("R-LEASE-5", "and that no later entry takes its assignment away"),
+            Part::LongestLease => ("R-LEASE-14", "a proof waits for the longest lease that a voter has granted"),
+            Part::StoredGrant => ("R-LEASE-14", "a voter remembers that length across a restart"),
+            Part::OnlyGranted => ("R-LEASE-14", "the owner derives no longer a lease than was granted"),
         }
     }
 }

@@ -83,7 +83,7 @@ impl Model for Rules {
     type Action = Step;
 
     fn init_states(&self) -> Vec<State> {
-        vec![State::first(self.lease)]
+        vec![State::first(self.lease, self.voters_lease())]
     }
 
     fn actions(&self, state: &State, steps: &mut Vec<Step>) {

@@ -32,6 +32,10 @@ pub struct Machine {
     pub revoked: Admission,
     /// Ticks since it last vouched for the owner; the owner: since it last counted its own vote.
     pub vouched: Ticks,
+    /// On disk: the longest lease that it has granted the owner. For the owner, the longest that it has used.
+    pub longest: Ticks,
+    /// The value of `longest` that preceded its newest acceptance on the ordered channel.
+    pub reported: Ticks,
 }
 
 /// What a vouch carries.
@@ -39,6 +43,8 @@ pub struct Machine {
 pub struct Vouch {
     /// Ticks since the heartbeat that it repeats was sent.
     pub age: Ticks,
+    /// The length of the lease that it grants.
+    pub granted: Ticks,
     /// Voters of the next epoch, where the voter has accepted the end of its own, or is beyond it.
     pub next: Option<Voters>,
 }
@@ -71,19 +77,26 @@ pub struct State {
     pub epoch: Option<Ticks>,
     /// Daemons that were killed and started again.
     pub crashes: u8,
+    /// The length of a lease by the owner's present configuration.
+    pub configured: Ticks,
+    /// The longest lease that every node learns of with the decided entries.
+    pub known_longest: Ticks,
 }
 
 impl State {
-    /// The owner serves, both others have just vouched for it, and somebody leads.
-    pub fn first(lease: Ticks) -> State {
+    /// The owner serves, both others have just vouched for it, and somebody leads. All nodes are configured for a lease
+    /// of `configured` ticks, and ages stop growing at `lease`.
+    pub fn first(lease: Ticks, configured: Ticks) -> State {
         let machine = |node| Machine {
             applied: 0,
             promised: 1,
             accepted: None,
             revoked: 0,
             vouched: if node == D { lease } else { 0 },
+            longest: configured,
+            reported: configured,
         };
-        let fresh = |node: Node| (node != A && node <= C).then_some(Vouch { age: 0, next: None });
+        let fresh = |node: Node| (node != A && node <= C).then_some(Vouch { age: 0, granted: configured, next: None });
         let mut rounds = [None; ROUNDS];
         rounds[0] = Some(Round { leads: true, ..Round::default() });
         State {
@@ -91,10 +104,12 @@ impl State {
             rounds,
             machines: NODES.map(machine),
             vouches: NODES.map(fresh),
-            gate: lease,
+            gate: configured,
             stated: [None; 4],
             epoch: None,
             crashes: 0,
+            configured,
+            known_longest: configured,
         }
     }
 

@@ -27,6 +27,8 @@ pub enum Step {
     Learn(Node),
     /// A daemon is killed and started again.
     Crash(Node),
+    /// The owner's deadtime is changed, to the longest lease or back to that of the voters.
+    Reconfigure,
 }
 
 /// The rules, what of them is left out, and how much may happen.
@@ -46,18 +48,30 @@ pub struct Rules {
     pub crashes: u8,
     /// Most entries that say nothing of the owner.
     pub others: usize,
+    /// Whether the other nodes are configured for a lease that is one tick shorter, and the owner switches between the two.
+    pub has_unequal_timers: bool,
 }
 
 impl Rules {
     /// All rules, and everything that the model lets happen: a crash, a voter replaced, a re-admission or a renewal, two
     /// leaders deposed.
     pub fn whole() -> Rules {
-        Rules { left_out: None, lease: 1, rounds: 3, replaces: true, crashes: 1, others: 1 }
+        Rules { left_out: None, lease: 1, rounds: 3, replaces: true, crashes: 1, others: 1, has_unequal_timers: false }
     }
 
     /// With a lease of so many ticks: moments within a lease are told apart, and there are many times more of them.
     pub fn with_lease(self, lease: Ticks) -> Rules {
         Rules { lease, ..self }
+    }
+
+    /// Lets the owner switch between a lease of one tick, which the other nodes have, and one of two ticks.
+    pub fn with_unequal_timers(self) -> Rules {
+        Rules { lease: 2, has_unequal_timers: true, others: 0, ..self }
+    }
+
+    /// Returns the length of a lease by the configuration of the other nodes.
+    pub(crate) fn voters_lease(&self) -> Ticks {
+        self.lease - Ticks::from(self.has_unequal_timers)
     }
 
     /// With the same voters for ever.
@@ -82,6 +96,7 @@ impl Rules {
     /// Every step that may come next.
     pub fn steps(&self, state: &State, steps: &mut Vec<Step>) {
         steps.extend([Step::Tick, Step::ActLate]);
+        steps.extend(self.has_unequal_timers.then_some(Step::Reconfigure));
         for node in NODES {
             if node != A && state.votes(node) && !self.refuses(state, node) {
                 steps.push(Step::Vouch(node));
@@ -112,6 +127,10 @@ impl Rules {
             Step::AcceptAndForget(voter, round) => self.accept_and_forget(&mut state, voter, round),
             Step::Learn(node) => self.learn(&mut state, node),
             Step::Crash(node) => self.crash(&mut state, node),
+            Step::Reconfigure => {
+                state.configured = if state.configured == self.lease { self.voters_lease() } else { self.lease };
+                state.machines[A].longest = state.machines[A].longest.max(state.configured);
+            }
         }
         self.settle(&mut state);
         state
@@ -121,6 +140,9 @@ impl Rules {
     pub(crate) fn crash(&self, state: &mut State, node: Node) {
         state.crashes += 1;
         state.machines[node].vouched = if self.keeps(Part::OwnStart) { 0 } else { self.lease };
+        if !self.keeps(Part::StoredGrant) {
+            state.machines[node].longest = if node == A { state.configured } else { self.voters_lease() };
+        }
         if node == A {
             state.vouches = [None; 4];
         } else if !self.keeps(Part::LogFirst) {
@@ -138,7 +160,7 @@ impl Rules {
         NODES.into_iter().for_each(|node| self.state(state, node));
         self.simplify_rounds(state);
         for vouch in &mut state.vouches {
-            *vouch = vouch.filter(|vouch| vouch.age < self.lease || vouch.next.is_some());
+            *vouch = vouch.filter(|vouch| vouch.age < vouch.granted || vouch.next.is_some());
         }
         if state.truth().freed {
             // Nothing is left to be proven.

@@ -106,6 +106,7 @@ fn tell(step: Step, before: &State, after: &State, ticks: Ticks) -> String {
             let entries: Vec<String> = (from..upto).filter_map(|at| before.log.at(at)).map(what).collect();
             format!("{} learns: {}.", NAMES[node], entries.join("; "))
         }
+        Step::Reconfigure => format!("The lease of a is configured to last {} ticks.", after.configured),
         Step::Crash(A) => "The daemon of a is killed and started again; its gate stays as it is.".to_owned(),
         Step::Crash(node) => format!("The daemon of {} is killed and started again.", NAMES[node]),
     }

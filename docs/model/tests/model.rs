@@ -25,7 +25,7 @@ fn two_owners_in_any_moment_of_a_small_world() {
     }
 }
 
-/// Each part of R-LEASE-1, R-LEASE-3, R-LEASE-4, R-LEASE-5 and R-LEASE-12 that is marked (M).
+/// Each part of R-LEASE-1, R-LEASE-3, R-LEASE-4, R-LEASE-5, R-LEASE-12 and R-LEASE-14 that is marked (M).
 #[test]
 fn every_part_that_is_left_out_makes_two_owners() {
     for part in Part::NEEDED {

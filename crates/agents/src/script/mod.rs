@@ -18,6 +18,7 @@ mod systemd;
 mod unit;
 mod wakers;
 
+pub use bus::SuspendInhibitor;
 pub use environment::Scripts;
 pub use find::{Found, Manner};
 pub use hold::RELEASED_UNITS;

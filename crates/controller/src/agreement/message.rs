@@ -64,6 +64,9 @@ pub(crate) enum PeerMessage {
     ForeignAddresses(ForeignAddresses),
     /// Whether the sender is adopting. An older daemon drops this message too.
     Adopting(bool),
+    /// The longest deadtimes that the sender has stored (R-LEASE-14). The channel is ordered, so they arrive before every
+    /// later message of the replicated log. An older daemon drops this message too.
+    LeaseBounds(hearth_ledger::Deadtimes),
     /// Encrypted bytes for the receiver's driver. From [`hearth_cib::VERSIONS_FROM`] on.
     Encrypted(Vec<u8>),
     /// All nodes are to shut down. Repeated until the sender has; from the same version on.
@@ -121,7 +124,10 @@ impl PeerMessage {
             | PeerMessage::ListSaid { .. }
             | PeerMessage::Notice(_)
             | PeerMessage::NoticeHeard { .. } => true,
-            PeerMessage::Private(_) | PeerMessage::ForeignAddresses(_) | PeerMessage::Adopting(_) => false,
+            PeerMessage::Private(_)
+            | PeerMessage::ForeignAddresses(_)
+            | PeerMessage::Adopting(_)
+            | PeerMessage::LeaseBounds(_) => false,
             PeerMessage::Relay { message, .. } => message.is_repeated(),
             PeerMessage::Ledger(message) => message.is_repeated(),
         }
@@ -169,6 +175,21 @@ impl Agreement {
     pub(crate) fn send_foreign_report(&mut self, cluster: &Cluster, peer: &NodeName) {
         if let Some(addresses) = cluster.connectivity().foreign.of(cluster.local()) {
             self.send_to(cluster, peer, &PeerMessage::ForeignAddresses(addresses.clone()));
+        }
+    }
+
+    /// Sends `peer` the deadtimes that are longer than its own, if there are any.
+    pub(crate) fn send_lease_bounds(&mut self, cluster: &Cluster, peer: &NodeName) {
+        let bounds = cluster.lease_bounds_for(peer);
+        if !bounds.is_empty() {
+            self.send_to(cluster, peer, &PeerMessage::LeaseBounds(bounds));
+        }
+    }
+
+    /// Sends every peer the deadtimes that are longer than its own.
+    pub(crate) fn share_lease_bounds(&mut self, cluster: &Cluster) {
+        if !cluster.has_equal_deadtimes() {
+            cluster.members().peers().for_each(|(peer, _)| self.send_lease_bounds(cluster, peer));
         }
     }
 

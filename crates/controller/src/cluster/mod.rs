@@ -11,6 +11,7 @@ pub(crate) mod connectivity;
 pub(crate) mod foreign_addresses;
 mod graph;
 pub(crate) mod heartbeat;
+pub(crate) mod lease_bounds;
 pub(crate) mod node_list;
 pub(crate) mod paths;
 mod proposals;
@@ -28,6 +29,7 @@ pub(crate) mod wire_version;
 
 use crate::cluster::adoption::Adoptions;
 use crate::cluster::connectivity::Connectivity;
+use crate::cluster::lease_bounds::LeaseBounds;
 use crate::cluster::node_list::{Unlisted, member_params};
 use crate::cluster::rollback::RollbackDetector;
 use crate::cluster::vouches::Revoked;
@@ -73,6 +75,8 @@ pub(crate) struct Cluster {
     durable_ticket: u64,
     /// What this voter vouches for no more (R-LEASE-3).
     revoked: BTreeMap<NodeName, Revoked>,
+    #[serde(default)]
+    lease_bounds: LeaseBounds,
     /// Admissions of nodes, and the index from which on a statement can be about them.
     admissions: BTreeMap<NodeName, (Admission, Index)>,
     next_keepalive_at: Timestamp,
@@ -217,7 +221,13 @@ impl Cluster {
     }
 
     /// Creates what a node knows before it has received anything.
-    pub(crate) fn new(config: Config, digest: (u64, u64), ledger: Ledger, run: DaemonRun, now: Timestamp) -> Cluster {
+    pub(crate) fn new(
+        config: Config,
+        digest: (u64, u64),
+        mut ledger: Ledger,
+        run: DaemonRun,
+        now: Timestamp,
+    ) -> Cluster {
         let incarnation = run.incarnation;
         Cluster {
             digest,
@@ -240,6 +250,7 @@ impl Cluster {
             ticket: 0,
             durable_ticket: 0,
             revoked: BTreeMap::new(),
+            lease_bounds: LeaseBounds::restore(&mut ledger, &config.cluster.local, config.cluster.timing.deadtime),
             admissions: BTreeMap::new(),
             next_keepalive_at: now,
             boot_wall_ms: None,

@@ -7,18 +7,15 @@ use hearth_types::{NodeName, PermitKind};
 use hearth_wire::Tiebreaker;
 use std::time::Duration;
 
-/// Shortest kernel lifetime: the kernel counts whole seconds (R-LEASE-11).
-const LIFETIME_MIN: Duration = Duration::from_secs(1);
-
 impl Cluster {
     /// As [`hearth_config::Timing::silence`].
     pub(crate) fn silence(&self) -> Duration {
         self.config.cluster.timing.silence()
     }
 
+    /// Returns the kernel lifetime of this node's ungated virtual IPs.
     pub(crate) fn lifetime(&self) -> Duration {
-        let quarter_more = self.config.cluster.timing.lease() * 5 / 4;
-        Duration::from_secs(quarter_more.as_millis().div_ceil(1000) as u64).max(LIFETIME_MIN)
+        hearth_config::address_lifetime(self.lease())
     }
 
     pub(crate) fn devices(&self) -> &[FenceDevice] {

@@ -22,10 +22,12 @@ impl Cluster {
     /// a voter has named and that is not known to be decided or given up (R-LEASE-12). None: nothing carries it.
     pub(crate) fn leased_until(&self, now: Timestamp) -> Option<Timestamp> {
         let record = self.ledger.record()?;
-        let lease = self.config.cluster.timing.lease();
-        let carries = |name: &NodeName| match *name == self.local {
-            true => self.carries_itself().then_some(now),
-            false => self.members.vouched_at(name),
+        let carries = |name: &NodeName| {
+            let since = match *name == self.local {
+                true => self.carries_itself().then_some(now),
+                false => self.members.vouched_at(name),
+            };
+            Some(since? + self.lease_granted_by(name))
         };
         let own = record.voters.iter().map(|voter| {
             let peer = self.members.peer(&voter.name).and_then(|peer| peer.last_heartbeat.as_ref());
@@ -36,7 +38,7 @@ impl Cluster {
         for list in self.next_lists() {
             until = until.min(majority_of(list.iter().map(carries).collect())?);
         }
-        Some(until + lease)
+        Some(until)
     }
 
     /// Its own vote counts by the same rule, and not once it accepted its own loss.
@@ -103,6 +105,7 @@ impl Cluster {
         let after = before.max(ticket);
         self.durable_ticket = after;
         fx.volatile_dirty |= self.rollback.persisted(after);
+        self.grant_durable_bounds(fx);
         if self.revoked.values().any(|it| it.ticket > before && it.ticket <= after) {
             // The DC waits for it.
             fx.beat_now = true;

@@ -10,7 +10,7 @@ use crate::epoch::proofs::{is_proving, provable_on, unproven};
 use crate::epoch::voters::{gone_voters, has_spare};
 use crate::fencing::Fencing;
 use crate::fencing::failed_stop::lose_unstopped;
-use crate::lease::{EXPIRES_WITHIN, Lease, PETS_WITHIN};
+use crate::lease::{Lease, PETS_WITHIN};
 use crate::requests::Requests;
 use hearth_cib::{Entry, LEASE_VOTERS, MemberState, NodeRecord, Record};
 use hearth_types::fence::reset::reset_within;
@@ -100,7 +100,7 @@ fn prove(cluster: &mut Cluster, epoch: &EpochState, fx: &mut Effects, now: Times
         let Some(record) = cluster.record_with_pending() else { return };
         let gated =
             cluster.members().peer(&node).and_then(|peer| peer.last_heartbeat.as_ref()).map(|claimed| &claimed.gated);
-        let expired = silent >= cluster.lifetime() + EXPIRES_WITHIN;
+        let expired = silent >= cluster.ungated_outlasts(&node);
         let is_free = |id: &&ResourceId| expired || gated.is_some_and(|gated| names(gated, id));
         let addresses: BTreeSet<ResourceId> = provable_on(record, &node).filter(is_free).cloned().collect();
         let reset = record

@@ -63,6 +63,12 @@ impl EpochState {
             (_, Some(peer)) => members.lost_at(peer),
             (_, None) => members.started_at() + timing.deadtime,
         };
+        let fenced = peer.is_some_and(|peer| fencing.fencing_confirmation(cluster, peer).is_some());
+        // A frozen peer answers until its own lease ends, and its deadtime may be longer than the local one (R-LEASE-14).
+        let lost_at = match peer.filter(|_| !fenced) {
+            Some(peer) => lost_at.max(members.silent_since(peer) + cluster.longest_deadtime(peer)),
+            None => lost_at,
+        };
         let sign_of_life = match peer.and_then(|peer| members.peer(peer)).map(|view| view.liveness) {
             Some(Liveness::Alive) => Some(SignOfLife::Heartbeat),
             Some(Liveness::OneWay) => Some(SignOfLife::OneWayHeartbeat),
@@ -74,7 +80,7 @@ impl EpochState {
             released: self.has_resigned(cluster),
             sign_of_life,
             lost_at,
-            fenced: peer.is_some_and(|peer| fencing.fencing_confirmation(cluster, peer).is_some()),
+            fenced,
             other_rules: peer.and_then(|peer| other_rules(cluster, fencing, situation, peer)),
             pings: pings(cluster, now),
             host: peer.map_or(HostProbe::NoAddress, |peer| self.host_probe(cluster, peer, now)),

@@ -76,7 +76,7 @@ impl EpochState {
         }
         ages.sort_unstable_by(|one, other| other.cmp(one));
         let youngest = ages.get(record.majority() - 1)?;
-        let margin = by_any_clock(cluster.config().cluster.timing.lease());
+        let margin = by_any_clock(cluster.longest_lease(node));
         youngest.min(&epoch_age).checked_sub(margin)
     }
 }

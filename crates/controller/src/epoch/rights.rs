@@ -44,7 +44,7 @@ impl EpochState {
         let keep = lease.term().holds(now);
         let admitted = cluster.ledger().record().is_some_and(|record| record.is_admitted(cluster.local()));
         // R-LEASE-5: after a silence of a lease it first hears again what is decided.
-        let current = !cluster.has_leases() || lease.is_current(now, cluster.config().cluster.timing.lease());
+        let current = !cluster.has_leases() || lease.is_current(now, cluster.lease());
         let settled =
             lease.participation() == Participation::Full && !self.awaits_word(cluster, now) && !cluster.is_listening();
         let sure =

@@ -147,12 +147,14 @@ pub(super) fn fencing_turns(cluster: &Cluster, lease: &Lease, now: Timestamp, pe
     let (reached, total) = cluster.connectivity().pings(now, timing.lease());
     let weight = |node: &NodeName| cluster.record().map_or(0, |record| record.active_on(node).count());
     let (own, theirs) = (weight(local), weight(peer));
+    // With their own deadtimes, the nodes would compute different turns, and could switch each other off.
+    let deadtime = cluster.longest_deadtime(peer);
     Some(Turns::new(TurnInputs {
-        origin: contact.filter(|at| *at > Timestamp::ZERO).map_or(now, |at| at + timing.deadtime),
-        own_turn: settings.fencing.turn(local, peer, pill) + timing.deadtime,
-        peer_turn: peer_needs + timing.deadtime,
+        origin: contact.filter(|at| *at > Timestamp::ZERO).map_or(now, |at| at + deadtime),
+        own_turn: settings.fencing.turn(local, peer, pill) + deadtime,
+        peer_turn: peer_needs + deadtime,
         is_first: own > theirs || (own == theirs && local < peer),
         is_connected: cluster.connectivity().all_links_have_carrier() && (total == 0 || reached * 2 > total),
-        tolerance: timing.lease(),
+        tolerance: cluster.longest_lease(peer),
     }))
 }

@@ -109,17 +109,17 @@ pub(crate) fn note_counted_on(cluster: &Cluster) -> Option<String> {
 /// How long a claim must have been complete before the other machine's addresses may be taken: its gates are shut by the
 /// end of its lease. Where it has not said that it has one for each, the kernel takes them away later.
 pub(crate) fn claim_wait(cluster: &Cluster, other: &NodeName) -> Duration {
-    let wait = by_any_clock(cluster.config().cluster.timing.lease());
+    let wait = by_any_clock(cluster.longest_lease(other));
     let claimed = cluster.members().peer(other).and_then(|peer| peer.last_heartbeat.as_ref());
     let gated = claimed.map(|claimed| &claimed.gated);
     let Some(record) = cluster.ledger().record() else {
-        return if claimed.is_none() { wait + stranger_is_reset_within(cluster) } else { wait };
+        return if claimed.is_none() { wait + stranger_is_reset_within(cluster, other) } else { wait };
     };
     let is_address = |id: &&hearth_types::ResourceId| record.spec(id).is_some_and(|spec| spec.address().is_some());
     let open = |id: &hearth_types::ResourceId| gated.is_none_or(|gated| !names(gated, id));
     let given = |entry: &Entry| matches!(entry, Entry::Assign { node, .. } if node == other);
     match record.active_on(other).filter(is_address).any(open) || cluster.ledger().undecided_parts().any(given) {
-        true => wait + cluster.lifetime() + crate::lease::EXPIRES_WITHIN,
+        true => wait + cluster.ungated_outlasts(other),
         false => wait,
     }
 }
@@ -130,15 +130,15 @@ pub(crate) fn unheard_is_reset_within(cluster: &Cluster, other: &NodeName) -> Du
     let is_unheard = cluster.members().peer(other).is_some_and(|peer| peer.last_heartbeat.is_none());
     let has_more = |record: &Record| record.model.resources().any(|(_, spec)| spec.address().is_none());
     match watchdog_of(cluster, other).filter(|_| is_unheard && cluster.ledger().record().is_some_and(has_more)) {
-        Some(timeout) => by_any_clock(cluster.config().cluster.timing.lease() + timeout) + crate::lease::PETS_WITHIN,
+        Some(timeout) => by_any_clock(cluster.longest_lease(other) + timeout) + crate::lease::PETS_WITHIN,
         None => Duration::ZERO,
     }
 }
 
 /// A node without state that has never heard the other machine does not know how that one ends what it has no right to:
 /// it may have no gate, and hang until a watchdog like the one here resets it, of whatever driver.
-fn stranger_is_reset_within(cluster: &Cluster) -> Duration {
-    let gone = cluster.lifetime() + crate::lease::EXPIRES_WITHIN;
+fn stranger_is_reset_within(cluster: &Cluster, other: &NodeName) -> Duration {
+    let gone = cluster.ungated_outlasts(other);
     let Some(device) = &cluster.config().cluster.watchdog else { return gone };
     let timeout = u32::try_from(device.timeout.as_millis()).unwrap_or(u32::MAX);
     gone.max(by_any_clock(hearth_types::fence::reset::reset_within(timeout)) + crate::lease::PETS_WITHIN)
@@ -181,7 +181,7 @@ pub(crate) fn reset_beyond_doubt_at(
     timeout: Duration,
     claimed: Timestamp,
 ) -> Timestamp {
-    let span = cluster.config().cluster.timing.lease() + timeout;
+    let span = cluster.longest_lease(other) + timeout;
     cluster.members().last_vouched_at(other).max(claimed) + by_any_clock(span) + crate::lease::PETS_WITHIN
 }
 
@@ -270,7 +270,7 @@ impl Lease {
         other: &NodeName,
         other_is_off: bool,
     ) -> ClaimWant {
-        let lease = cluster.config().cluster.timing.lease();
+        let lease = cluster.lease();
         let view = cluster.members().peer(other);
         let alive = cluster.members().is_alive(other);
         let one_way = view.is_some_and(|view| view.liveness == hearth_membership::Liveness::OneWay);
@@ -310,7 +310,7 @@ impl Lease {
 
     /// Until when the tiebreaker favours this node (section 3); none: it does not.
     pub(crate) fn favoured_until(&self, cluster: &Cluster) -> Option<Timestamp> {
-        let lease = cluster.config().cluster.timing.lease();
+        let lease = cluster.lease();
         match (&cluster.config().cluster.tiebreaker_disk, cluster.counted_on()) {
             (Some(_), _) => self.disk_claim.favoured_until(lease),
             (None, Some(Named::Disk)) => None,

@@ -22,7 +22,7 @@ pub(super) fn renew_period(cluster: &Cluster) -> Duration {
 }
 
 fn tick_period(cluster: &Cluster) -> Duration {
-    cluster.config().cluster.timing.keepalive.min(cluster.config().cluster.timing.lease() / 8)
+    cluster.config().cluster.timing.keepalive.min(cluster.lease() / 8)
 }
 
 impl Lease {
@@ -201,7 +201,7 @@ impl Lease {
         held: &Arc<BTreeSet<ResourceId>>,
     ) {
         let timing = cluster.config().cluster.timing;
-        let lease = timing.lease();
+        let lease = cluster.lease();
         // Done along with a beat, and with what wakes us within a quarter of its period: half the wake-ups, no later tick.
         let beats = now >= cluster.next_keepalive_at();
         if beats || now + tick_period(cluster) / 4 >= self.next_tick_at {

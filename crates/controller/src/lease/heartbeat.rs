@@ -66,6 +66,7 @@ impl Lease {
         let mut peers = cluster.members_mut().reports(now, |name| !own_clone && entitled && !refused.contains(name));
         self.judge_reports(cluster, now, &mut peers);
         cluster.report_marks(&mut peers);
+        cluster.add_grants(&mut peers);
         let statement = self.make_statement(cluster, now, epoch_age);
         let sequence = cluster.members_mut().next_sequence();
         let pings = cluster.publish_pings(now);
@@ -89,7 +90,7 @@ impl Lease {
             gated: if gated { named(held.iter()) } else { Vec::new() },
             unservable: named(cluster.connectivity().unservable(now, timing.carrier_grace).iter()),
             pings,
-            answer_now: self.wants_answer(now, &timing, record),
+            answer_now: self.wants_answer(cluster, now),
             has_carrier: cluster.connectivity().has_carrier(&held),
             dc: cluster.ledger().dc(),
             voters: record

@@ -37,8 +37,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The kernel removes an address at most so much after its lifetime (R-LEASE-11).
-pub(crate) const EXPIRES_WITHIN: Duration = Duration::from_secs(1);
 /// A pet that was ordered under the lease reaches the device at most so much later (R-TAKE-2).
 pub(crate) const PETS_WITHIN: Duration = Duration::from_secs(1);
 
@@ -310,7 +308,6 @@ impl Lease {
 
     /// What the table is asked with, by that record.
     fn lease_inputs(&self, cluster: &Cluster, now: Timestamp, isolated: bool, record: Option<&Record>) -> LeaseInputs {
-        let timing = cluster.config().cluster.timing;
         let leases = record.is_some_and(Record::has_leases);
         let peer = cluster.only_other();
         LeaseInputs {
@@ -330,7 +327,7 @@ impl Lease {
                 .and_then(|record| record.nodes.get(cluster.local()))
                 .is_some_and(|node| node.member == MemberState::Lost),
             slot_until: self.slot_until(cluster, now),
-            lease: timing.lease(),
+            lease: cluster.lease(),
         }
     }
 

@@ -7,7 +7,6 @@ use crate::effects::event::{PAUSED, RESUMED};
 use crate::lease::Lease;
 use crate::lease::rules::LeaseTerm;
 use hearth_cib::Record;
-use hearth_config::Timing;
 use hearth_ledger::Relation;
 use hearth_types::{MessageNumber, Timestamp};
 use hearth_wire::Heartbeat;
@@ -52,8 +51,9 @@ pub(crate) fn may_resume_alone(cluster: &Cluster) -> bool {
 impl Lease {
     /// Whether heartbeats ask to be answered at once: the lease is past half, or there is none, or nothing is known yet
     /// (R-MEM-1). Where that stays so, two would ask each other for ever, as fast as the wire carries it.
-    pub(super) fn wants_answer(&self, now: Timestamp, timing: &Timing, record: Option<&Record>) -> bool {
-        let past_half = matches!(self.term, LeaseTerm::Until(end) if end.since(now) < timing.lease() / 2);
+    pub(super) fn wants_answer(&self, cluster: &Cluster, now: Timestamp) -> bool {
+        let (timing, record) = (&cluster.config().cluster.timing, cluster.record());
+        let past_half = matches!(self.term, LeaseTerm::Until(end) if end.since(now) < cluster.lease() / 2);
         let lacks_lease = record.is_some_and(Record::has_leases) && !self.term.holds(now);
         let since = self.suspended.map_or(self.news_at, |suspension| suspension.since.max(self.news_at));
         past_half

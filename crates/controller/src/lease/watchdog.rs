@@ -171,14 +171,14 @@ impl Lease {
         // No other node can be waiting for the reset of an adopting node that has never had a lease.
         let holding = owes || (resources.executor().holds_anything() && !cluster.adoptions().is_joining());
         let keep = if owes { LeaseTerm::No } else { self.term };
-        may_pet(now, keep, holding, cluster.config().cluster.timing.lease())
+        may_pet(now, keep, holding, cluster.lease())
     }
 
     /// Until when a restarted daemon may pet the watchdog that does not know yet whose its resources are: where nobody counts on
     /// the reset, it would only take down what this node owns.
     fn may_pet_undecided(&self, cluster: &Cluster, now: Timestamp) -> Option<Timestamp> {
         let keep = if self.watchdog.lost.is_empty() { self.keep_undecided(cluster, now) } else { LeaseTerm::No };
-        may_pet(now, keep, true, cluster.config().cluster.timing.lease())
+        may_pet(now, keep, true, cluster.lease())
     }
 
     /// What of the lost has stopped. A daemon that has just started does not know yet what the one before left running, until

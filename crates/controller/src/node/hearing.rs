@@ -71,6 +71,7 @@ impl Node {
             self.agreement.open_channel(&self.cluster, &heartbeat.from, heartbeat.incarnation);
             self.agreement.send_foreign_report(&self.cluster, &heartbeat.from);
             self.agreement.send_adoption_report(&self.cluster, &heartbeat.from);
+            self.agreement.send_lease_bounds(&self.cluster, &heartbeat.from);
             self.epoch.peer_restarted(&heartbeat.from);
             self.fx.beat_now = true;
             news = true;
@@ -80,6 +81,11 @@ impl Node {
         }
         if !first_copy && known == Some(heartbeat.incarnation) {
             return news;
+        }
+        self.cluster.track_peer_deadtime(now, heartbeat);
+        if before.as_ref().is_none_or(|before| before.deadtime_ms != heartbeat.deadtime_ms) {
+            self.agreement.share_lease_bounds(&self.cluster);
+            news = true;
         }
         if before.as_ref().is_none_or(|before| before.watchdog != heartbeat.watchdog) {
             remember_watchdog(&mut self.cluster, heartbeat);
@@ -129,6 +135,7 @@ impl Node {
             self.resources.attributes().share_private(&self.cluster, &mut self.agreement, from);
             self.agreement.send_foreign_report(&self.cluster, from);
             self.agreement.send_adoption_report(&self.cluster, from);
+            self.agreement.send_lease_bounds(&self.cluster, from);
         }
         for bytes in received.messages {
             // A peer that holds the key and says nonsense is a bug or a version that we do not speak: dropped.
@@ -182,6 +189,11 @@ impl Node {
             PeerMessage::Private(all) => self.resources.attributes_mut().take_private(from, all),
             PeerMessage::ForeignAddresses(addresses) => self.cluster.store_foreign_report(from, addresses),
             PeerMessage::Adopting(is_adopting) => self.cluster.store_adoption_report(from, is_adopting),
+            PeerMessage::LeaseBounds(bounds) => {
+                if self.cluster.merge_lease_bounds(&bounds) {
+                    self.agreement.share_lease_bounds(&self.cluster);
+                }
+            }
             PeerMessage::Notice(notice) => self.resources.notices_mut().take_notice(now, from, *notice),
             PeerMessage::NoticeHeard { run, number, known } => {
                 self.resources.notices_mut().take_answer(&self.cluster, from, (run, number), known);

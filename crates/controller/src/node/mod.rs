@@ -137,7 +137,7 @@ impl Node {
                 self.idle.end();
                 self.cluster.members_mut().paused(now, gap);
             }
-            if gap > self.cluster.config().cluster.timing.lease() {
+            if gap > self.cluster.lease() {
                 self.lease.paused(&mut self.cluster, &mut self.fx, now, gap);
             }
         }
@@ -388,6 +388,9 @@ impl Node {
         if self.lease.take_tick_request() {
             self.lease.tick_now();
             self.renew_lease(now);
+        }
+        if self.cluster.track_local_deadtime(now) {
+            self.agreement.share_lease_bounds(&self.cluster);
         }
         self.settle_ledger(now);
         if !rests {

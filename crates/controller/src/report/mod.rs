@@ -146,6 +146,7 @@ impl View<'_> {
         notes.extend(self.lease.fence_slot().note());
         notes.extend(self.lease.disk_claim().note());
         notes.extend(note_counted_on(self.cluster));
+        notes.extend(self.cluster.deadtime_notes());
         if let Some(trouble) = self.lease.gate_trouble() {
             notes.push(format!("The address gate (nftables) is damaged: {trouble}."));
         }

@@ -26,6 +26,7 @@ impl Ledger {
     fn flush_lines(&mut self, now: bool) {
         if now {
             self.note_marks();
+            self.write_deferred_notes();
             let mut lines = self.journal.take();
             self.revoke_by_lines(&mut lines);
             self.note_in_state(&lines);

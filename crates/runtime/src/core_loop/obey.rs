@@ -57,6 +57,8 @@ impl Loop {
             Output::Send { link, version, message } => self.core.voice.take().say(link, version, &message),
             Output::GateTick { resources, decided_at, hold } => {
                 self.core.lease_end.set(decided_at + hold);
+                // The gate opens only for sixteenths of a lease, whose length changes with reloads and grants.
+                self.core.gate.set_lease(self.core.controller.lease());
                 self.inputs.extend(self.core.gate.tick(&resources, decided_at + hold));
             }
             Output::RenewLifetime { resources, lifetime, not_after } => {

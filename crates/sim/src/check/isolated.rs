@@ -43,7 +43,7 @@ impl Checker for Isolated {
             }
             let since = *self.dark_since.entry(node).or_insert(site.now);
             // The slowest clock that is permitted counts a lease 5 % late.
-            let limit = since + site.layout.timing.lease() * 106 / 100 + ALLOWED;
+            let limit = since + hearth_config::lease_of(site.longest_deadtime) * 106 / 100 + ALLOWED;
             // What a slow disk still held back is set late, behind a gate that stays shut.
             let kernel = &site.machines[node].kernel;
             let open = |id: &ResourceId| kernel.open_until(id, site.layout.gate) > site.now;
@@ -70,7 +70,8 @@ impl Isolated {
         let machine = &site.machines[node];
         // Over a serial line it is heard: it is not isolated.
         let lines = (0..site.layout.links.len()).any(|link| site.layout.interface(link).is_none());
-        let limit = since + site.layout.timing.lease() * 106 / 100 + timeout + WATCHDOG_EVERY + ALLOWED;
+        let limit =
+            since + hearth_config::lease_of(site.longest_deadtime) * 106 / 100 + timeout + WATCHDOG_EVERY + ALLOWED;
         if lines || machine.reset_at.is_none() || until <= limit {
             return;
         }

@@ -85,7 +85,7 @@ impl Nowhere {
             let since = *self.since.entry(group.id.clone()).or_insert(site.now);
             // A watchdog proves a node off only after its timeout, and the last pet may have come with the loss.
             let reset = site.layout.reset_after().filter(|_| !down.is_empty()).unwrap_or_default() * 5 / 2;
-            let within = SERVED_WITHIN.max(site.layout.timing.deadtime * 3);
+            let within = SERVED_WITHIN.max(site.longest_deadtime * 3);
             // The survivor of a fenced pair may have to wait for the turn of the node that is down.
             let settings = &site.machines[*able].config.cluster;
             let turn = |node: &usize| settings.fencing.turn(&site.layout.names[*node], &settings.local, Duration::ZERO);

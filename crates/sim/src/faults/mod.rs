@@ -7,3 +7,4 @@ pub(crate) mod rare;
 pub(crate) mod restores;
 pub(crate) mod sparse;
 pub(crate) mod stuck;
+pub(crate) mod timers;

@@ -44,6 +44,7 @@ mod short;
 mod stateless;
 mod supplies;
 mod switch;
+mod timers;
 mod two_nodes;
 mod versions;
 mod watchdog;

@@ -35,6 +35,7 @@ pub fn heartbeat() -> Heartbeat {
             vouch: Some(MessageNumber(1 << 30)),
             alive: None,
             beyond: None,
+            granted_ms: None,
         }],
         answer_now: false,
         has_carrier: true,

@@ -59,13 +59,13 @@ impl World {
             } else {
                 HostProbe::Silent
             },
-            lost_at: end_of(DEADTIME, daemon.silence),
+            lost_at: end_of(DEADTIME + self.extra_wait(), daemon.silence),
             fenced: daemon.peer_is_fenced,
             other_rules: daemon.has_heard_epoch.then_some(OtherRules::NeedsNoLock),
             pings: daemon.favoured_for.map_or(Pings::Minority, |age| Pings::Majority { stable_at: end_of(LEASE, age) }),
             lock: daemon.favoured_for.map(|age| DiskLock {
-                lease_expires_at: end_of(LEASE, age),
-                reset_at: has_watchdog.then(|| end_of(LEASE + WATCHDOG, age)),
+                lease_expires_at: end_of(LEASE + self.extra_wait(), age),
+                reset_at: has_watchdog.then(|| end_of(LEASE + self.extra_wait() + WATCHDOG, age)),
             }),
         }
     }

@@ -40,6 +40,7 @@ fn one_owner(protection: Protection, resource: Resource, further: &[Fault]) -> W
         faults: [&BASIC, further].concat(),
         without: None,
         fence_timeout: 2,
+        longer_by: 0,
     }
 }
 
@@ -69,6 +70,12 @@ fn unfenced() -> World {
     one_owner(Protection::Unfenced, Resource::Address, &[Fault::RestoredAloneState, Fault::ConfirmOffLastOwner])
 }
 
+/// Gives node 0 a lease that outlasts the deadtime of node 1. A node that has lost its state would not know that.
+fn unequal(mut world: World) -> World {
+    world.faults.retain(|fault| ![Fault::LostState, Fault::RestoredState, Fault::RestoredAloneState].contains(fault));
+    World { name: format!("{}, unequal timers", world.name), longer_by: 2, ..world }
+}
+
 fn one_survives() -> World {
     let faults = vec![Fault::PowerLoss, Fault::DaemonCrash, Fault::Freeze, Fault::Split];
     World { name: "one survives: Fencing".to_owned(), claim: Claim::OneSurvives, faults, ..fencing() }
@@ -85,6 +92,8 @@ pub fn covered() -> Vec<(World, &'static [&'static str])> {
         (ping(&[Fault::CarrierLoss, Fault::DeadUplink]), &["tiebreaker", "resigned"]),
         (ping(&[Fault::Freeze]), &["tiebreaker", "resigned"]),
         (unfenced(), &["unfenced", "resigned"]),
+        (unequal(unfenced()), &["unfenced"]),
+        (unequal(disk(Protection::DiskLock, Resource::Address)), &["tiebreaker"]),
         (one_survives(), &["fenced", "second node fences"]),
     ]
 }
@@ -128,6 +137,8 @@ pub fn without_safeguards() -> Vec<World> {
         without(disk(Protection::DiskLockAndWatchdog, Resource::FileSystem), Safeguard::WaitForReset),
         without(disk(Protection::DiskLock, Resource::Address), Safeguard::PersistentLock),
         without(one_survives(), Safeguard::RetriesTakeTurns),
+        without(unequal(unfenced()), Safeguard::LongestDeadtime),
+        without(unequal(disk(Protection::DiskLock, Resource::Address)), Safeguard::LongestDeadtime),
     ]
 }
 

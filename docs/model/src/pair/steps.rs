@@ -193,6 +193,6 @@ impl World {
         }
         let daemon = &mut this.daemon;
         (daemon.is_confirmed, daemon.has_heard_epoch, daemon.peer_has_released) = (true, false, false);
-        (this.lease, this.unpetted, this.may_fence) = (self.lease(), 0, self.protection == Protection::Fencing);
+        (this.lease, this.unpetted, this.may_fence) = (self.lease(node), 0, self.protection == Protection::Fencing);
     }
 }

@@ -54,7 +54,7 @@ impl World {
         let daemon = &mut this.daemon;
         let host_answers = reaches_peer_host && self.protection == Protection::Ping;
         daemon.host_answer = if host_answers { LEASE } else { daemon.host_answer.saturating_sub(1) };
-        daemon.silence = DEADTIME.min(daemon.silence + 1);
+        daemon.silence = (DEADTIME + self.extra_wait()).min(daemon.silence + 1);
         // Counting only where it can matter keeps the number of states down.
         let can_fence = this.may_fence && (daemon.has_had_contact || self.allows(Fault::RestartInSplit));
         if self.claim == Claim::OneSurvives && can_fence {
@@ -109,7 +109,7 @@ impl World {
         let this = &state.nodes[node];
         let is_favoured = if self.has_lock() {
             let is_needed =
-                this.is_alone() || this.daemon.silence == DEADTIME || (this.runs && !state.is_connected(network));
+                this.is_alone() || this.daemon.silence >= DEADTIME || (this.runs && !state.is_connected(network));
             let is_free = state.lock.is_none()
                 || (!self.keeps(Safeguard::PersistentLock) && state.nodes[1 - node].power != Power::Running);
             if is_needed && is_free && network != Network::NoCarrier(node) {
@@ -121,6 +121,7 @@ impl World {
                 && ![Network::NoCarrier(node), Network::DeadUplink(node)].contains(&network)
         };
         let longest = if self.protection == Protection::DiskLockAndWatchdog { LEASE + WATCHDOG } else { LEASE };
+        let longest = longest + self.extra_wait();
         let daemon = &mut state.nodes[node].daemon;
         daemon.favoured_for = is_favoured.then(|| daemon.favoured_for.map_or(0, |age| longest.min(age + 1)));
     }
@@ -133,7 +134,7 @@ impl World {
         let has_tiebreaker = self.has_lock() || self.protection == Protection::Ping;
         let is_entitled = this.is_alone() || !has_tiebreaker || is_acknowledged || this.daemon.favoured_for.is_some();
         if is_entitled && has_carrier && this.daemon.is_confirmed && !this.daemon.is_listening {
-            this.lease = self.lease();
+            this.lease = self.lease(node);
         } else if !is_entitled && this.lease == 0 && self.protection == Protection::Ping {
             // Ping nodes alone give an ended lease back only after the node has listened (R-LEASE-5).
             (this.daemon.silence, this.daemon.is_listening) = (0, self.keeps(Safeguard::Listening));

@@ -91,6 +91,8 @@ pub enum Safeguard {
     PersistentLock,
     /// R-PAIR-2: a repeated command also waits for the node's turn.
     RetriesTakeTurns,
+    /// R-LEASE-14: a takeover waits for the longer of the two deadtimes.
+    LongestDeadtime,
 }
 
 /// One search.
@@ -105,6 +107,8 @@ pub struct World {
     pub(super) without: Option<Safeguard>,
     /// A fence command takes effect or fails in less than this many ticks.
     pub(super) fence_timeout: u8,
+    /// The lease of node 0 is longer than [`LEASE`] by this many ticks. Both nodes have stored that.
+    pub(super) longer_by: u8,
 }
 
 impl World {
@@ -121,8 +125,14 @@ impl World {
     }
 
     /// Returns the length of a renewed lease. Where only fencing is checked, there are no leases and nothing is started.
-    pub(super) fn lease(&self) -> u8 {
-        if self.claim == Claim::OneOwner { LEASE } else { 0 }
+    pub(super) fn lease(&self, node: usize) -> u8 {
+        let longer_by = if node == 0 { self.longer_by } else { 0 };
+        if self.claim == Claim::OneOwner { LEASE + longer_by } else { 0 }
+    }
+
+    /// Returns the ticks by which a takeover waits longer than the shorter timers require.
+    pub(super) fn extra_wait(&self) -> u8 {
+        if self.keeps(Safeguard::LongestDeadtime) { self.longer_by } else { 0 }
     }
 
     /// Returns a search with far fewer states, in which nothing is ever paused.

@@ -1,5 +1,8 @@
 //! A system bus for tests. It accepts one connection and responds as the test says.
 
+use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
+use std::io::IoSlice;
+use std::os::fd::{AsRawFd, RawFd};
 use std::path::{Path, PathBuf};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
@@ -36,11 +39,23 @@ pub(super) fn bus(directory: &Path, mut respond: impl FnMut(&Message) -> Vec<Act
             for action in actions {
                 let Action::Send(message) = action else { return };
                 // The client may have disconnected already.
-                let _ = stream.write_all(message.data()).await;
+                let _ = send(stream.get_mut(), &message).await;
             }
         }
     });
     socket
+}
+
+/// Sends a message. Its file descriptors accompany the first byte.
+async fn send(stream: &mut UnixStream, message: &Message) -> std::io::Result<()> {
+    let data = message.data();
+    let descriptors: Vec<RawFd> = data.fds().iter().map(AsRawFd::as_raw_fd).collect();
+    if descriptors.is_empty() {
+        return stream.write_all(data).await;
+    }
+    let rights = [ControlMessage::ScmRights(&descriptors)];
+    sendmsg::<()>(stream.as_raw_fd(), &[IoSlice::new(&data[..1])], &rights, MsgFlags::empty(), None)?;
+    stream.write_all(&data[1..]).await
 }
 
 async fn authenticate(stream: &mut BufReader<UnixStream>) {

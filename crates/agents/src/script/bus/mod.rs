@@ -3,8 +3,10 @@
 mod jobs;
 #[cfg(test)]
 mod mock;
+mod suspend;
 
 pub(super) use jobs::{Job, run};
+pub use suspend::SuspendInhibitor;
 
 use super::state::{self, Unit};
 use std::collections::{BTreeMap, HashMap};
@@ -73,11 +75,13 @@ async fn query(socket: &Path, object: &str, interface: &str) -> io::Result<Messa
 }
 
 async fn connect(socket: &Path) -> io::Result<Connection> {
-    let connect = async {
-        let stream = UnixStream::connect(socket).await?.into_std()?;
-        connection::Builder::unix_stream(stream).build().await.map_err(io::Error::other)
-    };
-    bounded(socket, connect).await?
+    bounded(socket, open(socket)).await?
+}
+
+/// Opens a new connection, without a timeout.
+async fn open(socket: &Path) -> io::Result<Connection> {
+    let stream = UnixStream::connect(socket).await?.into_std()?;
+    connection::Builder::unix_stream(stream).build().await.map_err(io::Error::other)
 }
 
 /// Waits for one exchange with the bus, unless the bus is suspended. A timeout suspends it.

@@ -1,0 +1,111 @@
+//! Keeps systemd-logind from suspending a node that runs resources (R-LEASE-9).
+//!
+//! The timers of the address gate and of the watchdog stop during suspend. A node that resumed would therefore use its
+//! addresses and disks for the rest of its lease, although another node has taken them over.
+
+use super::{TIMEOUT, open};
+use std::io;
+use std::os::fd::{AsFd, OwnedFd};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+const SYSTEM_BUS: &str = "/run/dbus/system_bus_socket";
+const LOGIND: &str = "org.freedesktop.login1";
+const MANAGER: &str = "/org/freedesktop/login1";
+const MANAGER_INTERFACE: &str = "org.freedesktop.login1.Manager";
+
+/// The arguments of `Inhibit`. By default, closing a lid ignores locks on `sleep`, so it needs a lock of its own.
+const LOCK: (&str, &str, &str, &str) =
+    ("sleep:handle-lid-switch", "Hearth", "This node is running cluster resources", "block");
+
+/// The pause before a failed request is repeated. The bus or logind may start later than the daemon.
+const RETRY_AFTER: Duration = Duration::from_secs(30);
+
+/// An inhibitor lock of systemd-logind. It ends when this value is dropped, or when the process exits.
+#[derive(Debug)]
+pub struct SuspendInhibitor {
+    socket: PathBuf,
+    /// The task that acquires and holds the lock, if the lock is wanted.
+    holder: JoinSet<()>,
+}
+
+impl Default for SuspendInhibitor {
+    fn default() -> SuspendInhibitor {
+        SuspendInhibitor { socket: SYSTEM_BUS.into(), holder: JoinSet::new() }
+    }
+}
+
+impl SuspendInhibitor {
+    /// Acquires or releases the lock in the background. Must be called within a Tokio runtime.
+    pub fn set_inhibited(&mut self, is_inhibited: bool) {
+        if !is_inhibited {
+            self.holder = JoinSet::new();
+        } else if self.holder.is_empty() {
+            self.holder.spawn(hold_lock(self.socket.clone()));
+        }
+    }
+}
+
+async fn hold_lock(socket: PathBuf) {
+    let mut is_reported = false;
+    let _lock = loop {
+        let response = tokio::time::timeout(TIMEOUT, request_lock(&socket)).await;
+        match response.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok(lock) => break lock,
+            // A machine without a system bus has no logind that could suspend it.
+            Err(error) if error.kind() == io::ErrorKind::NotFound || is_reported => {}
+            Err(error) => {
+                tracing::info!("systemd-logind does not block suspend while this node runs resources: {error}");
+                is_reported = true;
+            }
+        }
+        tokio::time::sleep(RETRY_AFTER).await;
+    };
+    std::future::pending().await
+}
+
+/// Returns the file descriptor that keeps the lock. The lock does not need the connection.
+async fn request_lock(socket: &Path) -> io::Result<OwnedFd> {
+    let bus = open(socket).await?;
+    let response = bus.call_method(Some(LOGIND), MANAGER, Some(MANAGER_INTERFACE), "Inhibit", &LOCK).await;
+    let lock: zbus::OwnedFd = response.and_then(|response| response.body().deserialize()).map_err(io::Error::other)?;
+    // The copy is closed on exec, so no service keeps the lock after the daemon has released it.
+    lock.as_fd().try_clone_to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::mock::{self, Action};
+    use super::*;
+    use tokio::io::AsyncReadExt;
+    use zbus::Message;
+
+    #[tokio::test]
+    async fn r_lease_9_suspend_is_blocked_until_the_lock_is_released() {
+        let directory = tempfile::tempdir().unwrap();
+        let (locks, mut granted) = tokio::sync::mpsc::unbounded_channel();
+        let socket = mock::bus(directory.path(), move |call| {
+            let body = call.body();
+            let (what, _, _, mode): (&str, &str, &str, &str) = body.deserialize().unwrap();
+            let (kept, lock) = std::os::unix::net::UnixStream::pair().unwrap();
+            locks.send((format!("{} {what} {mode}", call.header().member().unwrap()), kept)).unwrap();
+            let lock = zbus::OwnedFd::from(OwnedFd::from(lock));
+            vec![Action::Send(Message::method_return(&call.header()).build(&lock).unwrap())]
+        });
+        let mut inhibitor = SuspendInhibitor { socket, holder: JoinSet::new() };
+
+        inhibitor.set_inhibited(true);
+        let (call, kept) = tokio::time::timeout(TIMEOUT, granted.recv()).await.unwrap().unwrap();
+        assert_eq!(call, "Inhibit sleep:handle-lid-switch block");
+        // The mock ends when the client has received the response and has disconnected.
+        assert!(tokio::time::timeout(TIMEOUT, granted.recv()).await.unwrap().is_none());
+        kept.set_nonblocking(true).unwrap();
+        let still_open = io::Read::read(&mut &kept, &mut [0]).unwrap_err();
+        assert_eq!(still_open.kind(), io::ErrorKind::WouldBlock);
+
+        inhibitor.set_inhibited(false);
+        let mut kept = tokio::net::UnixStream::from_std(kept).unwrap();
+        assert_eq!(tokio::time::timeout(TIMEOUT, kept.read(&mut [0])).await.unwrap().unwrap(), 0);
+    }
+}

@@ -1,0 +1,212 @@
+//! Bounds the length of every node's lease when the nodes have different deadtimes (R-LEASE-14).
+//!
+//! A lease follows from its holder's deadtime. A takeover that waited only for the local one would start a resource that
+//! its owner is still serving. So each node stores the longest deadtime that a lease of another node may rest on, and waits
+//! for that. In turn, a holder uses no longer a lease than its voters have stored.
+
+use crate::cluster::Cluster;
+use crate::effects::Effects;
+use hearth_config::{address_lifetime, lease_of};
+use hearth_ledger::{Deadtimes, Ledger};
+use hearth_types::{NodeName, Timestamp, by_any_clock};
+use hearth_wire::{Heartbeat, PeerReport};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The kernel removes an address at most this long after its lifetime (R-LEASE-11).
+const EXPIRES_WITHIN: Duration = Duration::from_secs(1);
+
+/// The longest deadtime of each node, including the local one, under which it may still hold a lease.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct LeaseBounds {
+    longest: Deadtimes,
+    /// The values that are known to be on disk. Only these are granted.
+    durable: Deadtimes,
+    /// The nodes that now report a shorter deadtime: that deadtime, and when it was first received.
+    lowered: BTreeMap<NodeName, (Duration, Timestamp)>,
+}
+
+impl LeaseBounds {
+    /// Reads the stored bounds. A state without them counts as written under the present deadtime.
+    pub(super) fn restore(ledger: &mut Ledger, local: &NodeName, deadtime: Duration) -> LeaseBounds {
+        let longest = ledger.longest_deadtimes().unwrap_or_else(|| {
+            let first = [(local.clone(), millis(deadtime))].into();
+            ledger.defer_longest_deadtimes(&first);
+            first
+        });
+        LeaseBounds { durable: longest.clone(), longest, lowered: BTreeMap::new() }
+    }
+
+    /// Records that every change is on disk. Returns true if that raises a grant.
+    fn mark_durable(&mut self, local: &NodeName) -> bool {
+        if self.durable == self.longest {
+            return false;
+        }
+        let is_raised = self.longest.iter().any(|(node, longest)| *longest > bound(&self.durable, local, node));
+        self.durable.clone_from(&self.longest);
+        is_raised
+    }
+}
+
+impl Cluster {
+    /// Returns the deadtime by which a takeover from `node` must wait. It is never shorter than the local one.
+    pub(crate) fn longest_deadtime(&self, node: &NodeName) -> Duration {
+        let stored = bound(&self.lease_bounds.longest, &self.local, node);
+        self.config.cluster.timing.deadtime.max(from_millis(stored))
+    }
+
+    /// Returns the longest lease that `node` may hold.
+    pub(crate) fn longest_lease(&self, node: &NodeName) -> Duration {
+        lease_of(self.longest_deadtime(node))
+    }
+
+    /// Returns how long an ungated virtual IP may outlast the lease of `node` (R-LEASE-11).
+    pub(crate) fn ungated_outlasts(&self, node: &NodeName) -> Duration {
+        address_lifetime(self.longest_lease(node)) + EXPIRES_WITHIN
+    }
+
+    /// Returns the length of the local lease: 4/5 of the local deadtime, or less while no majority has granted that much.
+    pub(crate) fn lease(&self) -> Duration {
+        let own = self.config.cluster.timing.lease();
+        let voters = self.ledger.record().map_or(&[][..], |record| &record.voters);
+        let granted = || voters.iter().map(|voter| self.lease_granted_by(&voter.name));
+        if granted().all(|lease| lease == own) {
+            return own;
+        }
+        let is_granted_by_majority = |lease: &Duration| granted().filter(|it| it >= lease).count() > voters.len() / 2;
+        granted().filter(is_granted_by_majority).max().unwrap_or(own)
+    }
+
+    /// Returns the length of the lease that the newest acknowledgement by `voter` supports.
+    pub(super) fn lease_granted_by(&self, voter: &NodeName) -> Duration {
+        let own = self.config.cluster.timing.deadtime;
+        let granted = self.members.peer(voter).and_then(|peer| peer.granted_ms);
+        // A deadtime is transmitted in whole milliseconds, and rounding must not count as a difference.
+        lease_of(granted.filter(|granted| *granted < millis(own)).map_or(own, from_millis))
+    }
+
+    /// Adds the granted deadtime to each acknowledgement for which it differs from the local deadtime.
+    pub(crate) fn add_grants(&self, reports: &mut [PeerReport]) {
+        let own = millis(self.config.cluster.timing.deadtime);
+        for report in reports.iter_mut().filter(|report| report.vouch.is_some()) {
+            let durable = bound(&self.lease_bounds.durable, &self.local, &report.node);
+            // Granting more than the peer uses would let it lengthen its lease unnoticed.
+            let granted = self.reported_deadtime_ms(&report.node).map(|reported| reported.min(durable));
+            report.granted_ms = granted.filter(|granted| *granted != own);
+        }
+    }
+
+    /// Follows the deadtime in a peer's newest heartbeat.
+    pub(crate) fn track_peer_deadtime(&mut self, now: Timestamp, heartbeat: &Heartbeat) {
+        let heard_since = self.members.peer(&heartbeat.from).map_or(now, |peer| peer.alive_since);
+        self.track_deadtime(now, &heartbeat.from, heartbeat.deadtime_ms, heard_since);
+    }
+
+    /// Follows the local deadtime, which a reload or a restart may have changed. Returns true if its bound has risen.
+    pub(crate) fn track_local_deadtime(&mut self, now: Timestamp) -> bool {
+        let (local, deadtime) = (self.local.clone(), self.config.cluster.timing.deadtime);
+        self.track_deadtime(now, &local, millis(deadtime), Timestamp::ZERO)
+    }
+
+    /// Raises a bound at once. Lowers it only when the node has reported one shorter deadtime for so long that all its
+    /// earlier leases and address lifetimes have ended. Returns true if the bound has risen.
+    fn track_deadtime(&mut self, now: Timestamp, node: &NodeName, deadtime_ms: u32, heard_since: Timestamp) -> bool {
+        let bounds = &mut self.lease_bounds;
+        let Some(longest) = bounds.longest.get(node).copied().filter(|longest| *longest > deadtime_ms) else {
+            return self.raise_bound(node, deadtime_ms);
+        };
+        let deadtime = from_millis(deadtime_ms);
+        let lowered = bounds.lowered.entry(node.clone()).or_insert((deadtime, now));
+        if lowered.0 != deadtime || lowered.1 < heard_since {
+            *lowered = (deadtime, now);
+        }
+        let lifetime = address_lifetime(lease_of(from_millis(longest)));
+        if now.since(lowered.1) >= by_any_clock(lifetime) + EXPIRES_WITHIN {
+            bounds.lowered.remove(node);
+            bounds.longest.insert(node.clone(), deadtime_ms);
+            bounds.durable.insert(node.clone(), deadtime_ms);
+            self.ledger.set_longest_deadtimes(&bounds.longest);
+        }
+        false
+    }
+
+    /// Records that `node` may be using `deadtime_ms` now. Returns true if its bound has changed.
+    fn raise_bound(&mut self, node: &NodeName, deadtime_ms: u32) -> bool {
+        let bounds = &mut self.lease_bounds;
+        bounds.lowered.remove(node);
+        if bounds.longest.get(node).is_some_and(|longest| *longest >= deadtime_ms) {
+            return false;
+        }
+        let is_covered = deadtime_ms <= bound(&bounds.longest, &self.local, node);
+        bounds.longest.retain(|name, _| self.config.cluster.nodes.contains(name));
+        bounds.longest.insert(node.clone(), deadtime_ms);
+        if is_covered {
+            self.ledger.defer_longest_deadtimes(&bounds.longest);
+        } else {
+            self.ledger.set_longest_deadtimes(&bounds.longest);
+        }
+        true
+    }
+
+    /// Adopts the bounds that another node has stored. Returns true if one of them was new.
+    pub(crate) fn merge_lease_bounds(&mut self, reported: &Deadtimes) -> bool {
+        let mut is_new = false;
+        for (node, deadtime_ms) in reported {
+            if self.config.cluster.nodes.contains(node) {
+                is_new |= self.raise_bound(node, *deadtime_ms);
+            }
+        }
+        is_new
+    }
+
+    /// Returns the bounds that `peer` needs: those above its own deadtime, for which it would wait anyway.
+    pub(crate) fn lease_bounds_for(&self, peer: &NodeName) -> Deadtimes {
+        let known = self.reported_deadtime_ms(peer).unwrap_or(0);
+        let longer = self.lease_bounds.longest.iter().filter(|(_, longest)| **longest > known);
+        longer.map(|(node, longest)| (node.clone(), *longest)).collect()
+    }
+
+    /// Returns true if every known deadtime equals the local one, so that no peer needs any bounds.
+    pub(crate) fn has_equal_deadtimes(&self) -> bool {
+        let own = millis(self.config.cluster.timing.deadtime);
+        self.lease_bounds.lowered.is_empty() && self.lease_bounds.longest.values().all(|longest| *longest == own)
+    }
+
+    /// Grants the stored bounds once no write is in progress.
+    pub(super) fn grant_durable_bounds(&mut self, fx: &mut Effects) {
+        if self.durable_ticket == self.ticket && !self.ledger.has_output() && self.disk_failed.is_none() {
+            fx.beat_now |= self.lease_bounds.mark_durable(&self.local);
+        }
+    }
+
+    /// Returns a status note for each peer whose heartbeats report another deadtime than the local one.
+    pub(crate) fn deadtime_notes(&self) -> impl Iterator<Item = String> {
+        let own = self.config.cluster.timing.deadtime;
+        self.members.peers().filter(|(_, peer)| peer.is_alive()).filter_map(move |(name, _)| {
+            let theirs = from_millis(self.reported_deadtime_ms(name).filter(|theirs| *theirs != millis(own))?);
+            Some(format!(
+                "{name} has deadtime {theirs:?}, and this node has {own:?}. A failover can take as long as the longer \
+                 one requires. Set the same deadtime on all nodes."
+            ))
+        })
+    }
+
+    fn reported_deadtime_ms(&self, peer: &NodeName) -> Option<u32> {
+        Some(self.members.peer(peer)?.last_heartbeat.as_ref()?.deadtime_ms)
+    }
+}
+
+/// Returns the bound of `node` in milliseconds. The local bound applies to every node: an acknowledgement without an
+/// explicit grant supports the local deadtime, and a pair needs one common value for its fencing turns (R-PAIR-2).
+fn bound(deadtimes: &Deadtimes, local: &NodeName, node: &NodeName) -> u32 {
+    deadtimes.get(node).max(deadtimes.get(local)).copied().unwrap_or(0)
+}
+
+fn millis(deadtime: Duration) -> u32 {
+    u32::try_from(deadtime.as_millis()).unwrap_or(u32::MAX)
+}
+
+fn from_millis(deadtime_ms: u32) -> Duration {
+    Duration::from_millis(deadtime_ms.into())
+}

@@ -1,0 +1,19 @@
+//! Gives the nodes different deadtimes, and changes them between the other faults (R-LEASE-14).
+
+use crate::act::Act;
+use crate::layout::Layout;
+use crate::rng::Rng;
+use crate::swarm::Step;
+use std::time::Duration;
+
+/// Adds the changes to one run in five. No deadtime is shorter than that of the layout, which suits its keepalive.
+pub(crate) fn draw(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
+    if !rng.chance(200) {
+        return;
+    }
+    for change in 0..1 + rng.below(4) {
+        let deadtime = layout.timing.deadtime * [1, 2, 4][rng.index(3)];
+        let at = if change == 0 { 0 } else { rng.index(steps.len() + 1) };
+        steps.insert(at, Step { act: Act::Deadtime(rng.index(layout.names.len()), deadtime), then: Duration::ZERO });
+    }
+}
