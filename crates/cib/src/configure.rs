@@ -25,6 +25,7 @@ impl Record {
         self.carry_maintenance(&before);
         self.drop_obsolete_limits();
         self.carry_overrides(&before);
+        self.complete_abandoned_restarts();
         self.judge_written(digest);
         self.remember_replaced(digest);
         self.graph.take_if(|_| digest != self.digest);
@@ -44,12 +45,16 @@ impl Record {
         let gone = |node: &&NodeName| !order.contains(node);
         let in_use = |node: &&NodeName| {
             self.voters.iter().any(|voter| &voter.name == *node)
-                || self.active_on(node).next().is_some()
+                || self.active_on(node).any(|resource| self.awaits_stop(resource, node))
                 || self.assignments.values().any(|assignment| &assignment.node == *node)
         };
         let voters = self.voters.iter().map(|voter| &voter.name);
         if let Some(node) = self.nodes.keys().chain(voters).filter(gone).find(in_use) {
             return Err(Rejection::NodeInUse { node: node.clone() });
+        }
+        let abandoned = self.may_be_active.keys().filter(|(_, node)| self.nodes.contains_key(node) && gone(&node));
+        for (resource, node) in abandoned.cloned().collect::<Vec<_>>() {
+            self.clear_flag(&resource, &node);
         }
         self.nodes.retain(|node, _| order.contains(node));
         self.states.retain(|(_, node), _| order.contains(node));

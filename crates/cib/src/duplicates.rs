@@ -59,7 +59,7 @@ impl Record {
             _ if found.nodes.len() == 1 => None,
             MultipleActive::StopUnexpected => return None,
             MultipleActive::StopStart => {
-                if self.active_nodes(id).next().is_some() {
+                if !self.has_stopped(id) {
                     self.overrides.restarting.insert(id.clone());
                 }
                 return Some(format!("it {}, so it was stopped everywhere and started again", found.describe()));
@@ -81,7 +81,7 @@ impl Record {
         let cleared: Vec<ResourceId> = self.overrides.duplicates.keys().filter(|id| is_cleared(id)).cloned().collect();
         for id in cleared {
             self.overrides.duplicates.remove(&id);
-            if self.active_nodes(&id).next().is_none() {
+            if self.has_stopped(&id) {
                 self.overrides.restarting.remove(&id);
             }
         }

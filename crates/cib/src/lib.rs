@@ -40,6 +40,7 @@ mod release;
 mod report;
 mod responses;
 mod rewrite;
+mod stateless;
 mod versions;
 mod wire;
 
@@ -61,5 +62,6 @@ pub use record::{
 pub use rejection::Rejection;
 pub use release::release_order;
 pub use rewrite::{REWRITE_BYTES, REWRITES_FROM, Text, Written};
+pub use stateless::STATELESS_FROM;
 pub use versions::{VERSIONS_FROM, VERSIONS_KEPT, Versions};
 pub use wire::{CLEAN_WHEN_OFF_FROM, FENCED_FROM, WATCHED_FROM};

@@ -314,6 +314,7 @@ impl Record {
             node.probed = false;
         }
         self.release(name);
+        self.complete_abandoned_restarts();
     }
 
     /// Nothing is assigned to a node that is gone, and what somebody asked for because of it is over.
@@ -453,11 +454,9 @@ impl Record {
         self.may_be_active.remove(&(resource.clone(), node.clone()));
         self.set_outlook(resource, node, None);
         self.go_on_cleaning(resource);
+        self.complete_restart(resource);
         if self.active_nodes(resource).next().is_none() {
             self.orphans.remove(resource);
-            if self.overrides.duplicates_of(resource, hearth_types::MultipleActive::StopOnly).is_none() {
-                self.overrides.restarting.remove(resource);
-            }
             if self.model.resource(resource).is_none() {
                 self.states.retain(|(id, _), _| id != resource);
                 self.failures.retain(|(id, _, _), _| id != resource);

@@ -77,7 +77,7 @@ impl Record {
             }
             Override::Enable(names) => self.overrides.disabled.retain(|name, _| !names.contains(name)),
             Override::Restart(ids) => {
-                let active: Vec<&ResourceId> = ids.iter().filter(|id| self.active_nodes(id).next().is_some()).collect();
+                let active: Vec<&ResourceId> = ids.iter().filter(|id| !self.has_stopped(id)).collect();
                 self.overrides.restarting.extend(active.into_iter().cloned());
             }
         }

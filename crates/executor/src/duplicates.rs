@@ -62,7 +62,7 @@ impl Executor {
         let Some(sighting) = it.sighting else { return };
         let is_member = admitted(record, &self.local, self.incarnation).is_some();
         // After a common boot, the state of the other node may be that of its previous run.
-        let is_outdated = || record.active_nodes(id).any(|node| *node != self.local && !self.is_current(record, node));
+        let is_outdated = || record.holders(id).any(|node| *node != self.local && !self.is_current(record, node));
         let next = match sighting {
             Sighting::Reported => self.may_be_blocked(it).then_some(sighting),
             Sighting::Found(at) if !it.holds() && now.since(at) > REPORTED_WITHIN => None,

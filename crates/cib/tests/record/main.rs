@@ -16,4 +16,5 @@ mod overrides;
 mod placements;
 mod random;
 mod rules;
+mod stateless;
 mod versions;

@@ -191,7 +191,7 @@ fn would_stay(
     let stay: Vec<&GroupId> = groups.iter().filter(|group| !moves.contains(*group) && !is_there(group)).collect();
     let runs = |group: &GroupId| {
         let resources = next.model.group(group).map(|group| &group.resources);
-        resources.into_iter().flatten().any(|resource| next.active_nodes(&resource.id).next().is_some())
+        resources.into_iter().flatten().any(|resource| next.holders(&resource.id).next().is_some())
     };
     let busy = stay.iter().find(|group| runs(group)).copied();
     let Some(stays) = busy.or_else(|| stay.first().copied().filter(|_| stay.len() == groups.len())) else {

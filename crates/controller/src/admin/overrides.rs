@@ -7,9 +7,9 @@ use crate::effects::refused;
 use crate::requests::names::{Named, find};
 use crate::requests::overrides::is_running;
 use crate::requests::{Goal, Requests, Wish};
-use hearth_cib::{Entry, Override, Record};
+use hearth_cib::{Entry, Override, Record, STATELESS_FROM};
 use hearth_control::{Reply, ResourceAction};
-use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec, plain_name};
+use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId, ResourceSpec, plain_name};
 use std::collections::BTreeSet;
 
 /// A valid command.
@@ -100,10 +100,26 @@ pub(crate) fn resource_command(
                     false,
                 ));
             }
+            check_restartable(record, &ids)?;
             let groups = running_groups(record).map(|group| group.id.clone()).collect();
             Ok(Command { change: Override::Restart(ids), groups })
         }
     }
+}
+
+/// Refuses a restart that would stop a resource, and then wait for its stop on a lost node.
+fn check_restartable(record: &Record, ids: &[ResourceId]) -> Result<(), Reply> {
+    let mut flags = ids.iter().flat_map(|id| record.active_nodes(id).map(move |node| (id, node)));
+    let Some((id, node)) = flags.find(|(id, node)| record.is_abandoned(id, node) && record.awaits_stop(id, node))
+    else {
+        return Ok(());
+    };
+    let reason = format!(
+        "{id} may still be running on {node}, which is offline, and a restart would wait for that node before protocol \
+         version {STATELESS_FROM}"
+    );
+    let help = format!("run `hearth resource stop {id}` and then `hearth resource start {id}`");
+    Err(refused(reason, Some(&help), false))
 }
 
 /// Refuses to enable resources that would stay stopped for a reason that another command removes.

@@ -147,7 +147,7 @@ fn undone(cluster: &Cluster, record: &Record, config: &Config) -> Vec<String> {
 
 /// Returns the new resources among `lacking` if a running resource is removed, or shares a group with one of them.
 fn missing(record: &Record, config: &Config, lacking: &BTreeSet<ResourceId>) -> Vec<ResourceId> {
-    let is_running = |spec: &ResourceSpec| record.active_nodes(&spec.id).next().is_some();
+    let is_running = |spec: &ResourceSpec| record.holders(&spec.id).next().is_some();
     let kept: BTreeSet<&ResourceId> = config.resources.resources().map(|(_, spec)| &spec.id).collect();
     let removes_running = record.model.resources().any(|(_, spec)| !kept.contains(&spec.id) && is_running(spec));
     // In resources.crm the name stays when the agent is mistyped.

@@ -52,7 +52,7 @@ pub(crate) fn history(cluster: &Cluster, record: &Record) -> Reply {
         online: names(online),
         offline: names(offline),
         is_current,
-        is_settled: is_current && record.orphans.is_empty(),
+        is_settled: is_current && record.orphans.keys().all(|id| record.holders(id).next().is_none()),
     };
     Reply::History { history }
 }

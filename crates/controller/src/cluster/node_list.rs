@@ -176,7 +176,8 @@ impl Cluster {
                 "{name} is removed from ha.cf but is unclean: start it, and run `hearth stop` there when it is clean"
             ));
         }
-        let held: Vec<&str> = record.active_on(name).map(ResourceId::as_str).collect();
+        let held = record.active_on(name).filter(|id| record.awaits_stop(id, name));
+        let held: Vec<&str> = held.map(ResourceId::as_str).collect();
         (!held.is_empty()).then(|| {
             format!(
                 "{name} is removed from ha.cf, but {} may still be running there: start the node, run `hearth fence \

@@ -93,7 +93,7 @@ fn resource_state(
 ) -> (&'static str, Option<NodeName>) {
     let group = record.model.resource(&spec.id).map(|(group, _)| &group.id);
     let assigned = group.and_then(|group| record.assignments.get(group)).map(|assignment| assignment.node.clone());
-    let active: Vec<&NodeName> = record.active_nodes(&spec.id).collect();
+    let active: Vec<&NodeName> = record.holders(&spec.id).collect();
     let has_failed = |node: &NodeName| active.is_empty() && record.failure_count(&spec.id, node, OpAction::Start) > 0;
     let wanted = assigned.filter(|node| !record.is_excluded(&spec.id) || has_failed(node));
     let node = wanted.clone().or_else(|| active.first().map(|node| (*node).clone()));
@@ -138,7 +138,8 @@ impl View<'_> {
         let Some(record) = record else { return Vec::new() };
         let held = self.lease.held_addresses(self.resources);
         let model = record.model.resources().map(|(group, spec)| (group.id.to_string(), spec));
-        let orphans = record.orphans.values().map(|spec| ("(removed)".to_owned(), spec));
+        let orphans = record.orphans.values().filter(|spec| record.holders(&spec.id).next().is_some());
+        let orphans = orphans.map(|spec| ("(removed)".to_owned(), spec));
         let view = |(group, spec): (String, &ResourceSpec)| {
             let (state, node) = resource_state(self.resources, self.cluster, record, spec);
             let gate = spec.address().map(|_| match held.contains(&spec.id) {

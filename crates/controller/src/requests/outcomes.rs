@@ -189,7 +189,7 @@ fn group_state(record: &Record, group: &GroupId, request: &RequestId, goal: &Goa
     };
     let blocked = spec.resources.iter().find(|it| {
         record
-            .active_nodes(&it.id)
+            .holders(&it.id)
             .any(|node| record.states.get(&(it.id.clone(), node.clone())) == Some(&ResourceState::Blocked))
     });
     if let Some(resource) = blocked {

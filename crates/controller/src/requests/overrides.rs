@@ -39,7 +39,7 @@ fn unfinished<'a>(record: &'a Record, change: &'a Override) -> Option<&'a GroupS
     let is_open = |spec: &ResourceSpec| match change {
         Override::Standby(node) => record.is_admitted(node),
         Override::Online(_) => false,
-        Override::Disable(_) => record.active_nodes(&spec.id).next().is_some(),
+        Override::Disable(_) => record.holders(&spec.id).next().is_some(),
         Override::Enable(_) => spec.is_copy() && !has_instance(spec.primitive()),
         Override::Restart(_) => record.overrides.restarting.contains(&spec.id),
     };

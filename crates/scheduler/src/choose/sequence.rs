@@ -104,7 +104,7 @@ impl Planner<'_> {
                     found.extend(target.and_then(|target| target.node.as_ref()).map(pending));
                 }
                 Action::Stop => {
-                    let nodes = self.record.active_nodes(&spec.id);
+                    let nodes = self.record.holders(&spec.id);
                     found.extend(nodes.filter(|node| self.must_stop(group, position, node)).map(pending));
                 }
             }
