@@ -73,6 +73,7 @@ impl Record {
                 self.request(request)?;
                 self.request_failback(request, groups, by)
             }
+            Entry::EndPlacement { group, index, .. } => self.end_placement(group, *index),
             Entry::Maintain { request, subject, begins, order } => {
                 self.request(request)?;
                 self.maintain(subject, *begins, order)

@@ -386,7 +386,7 @@ pub enum Entry {
         changes: Vec<crate::AttributeChange>,
     },
     /// Somebody asked that groups run elsewhere (standby, takeover). Holds until it is ended by the loss of the node, a
-    /// failed start there, a failback or a clear.
+    /// failed start there, a failback, a clear or [`Entry::EndPlacement`].
     Move {
         /// Its number.
         request: RequestId,
@@ -407,6 +407,15 @@ pub enum Entry {
         groups: Vec<GroupId>,
         /// Who asked.
         by: String,
+    },
+    /// Ends a requested placement, and keeps the group's failures (R-TAKE-15). From [`crate::PLACEMENTS_END_FROM`] on.
+    EndPlacement {
+        /// The group.
+        group: GroupId,
+        /// The entry that requested the placement.
+        index: Index,
+        /// The node and the check that has begun to fail there. `None` if the placement has served its purpose.
+        failed_check: Option<(NodeName, String)>,
     },
     /// Forgets failures and requested placements.
     Clear {

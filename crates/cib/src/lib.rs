@@ -34,6 +34,7 @@ mod migration;
 mod model;
 mod nodes;
 mod overrides;
+mod placement;
 mod record;
 mod rejection;
 mod release;
@@ -55,6 +56,7 @@ pub use migration::{MIGRATES_FROM, Migration, Stage};
 pub use model::Model;
 pub use nodes::VOTERS_MAX;
 pub use overrides::{OVERRIDES_FROM, Override, Overrides};
+pub use placement::{ADOPTION_AUTHOR, DRILL_SUFFIX, FAILBACK_PREFIX, MOVE_PREFIX, PLACEMENTS_END_FROM, PlacementKind};
 pub use record::{
     Assignment, Failure, LEASE_VOTERS, LINEAGE, MemberState, NodeRecord, Record, RequestedPlacement, ResourceState,
     Unclean, Voter,

@@ -96,6 +96,8 @@ pub enum Rejection {
     AttributesKnown { node: NodeName },
     #[error("resources.crm was changed by someone else in the meantime (R-JOIN-4)")]
     Overtaken,
+    #[error("the move of {group} has already ended or was replaced (R-TAKE-15)")]
+    PlacementReplaced { group: GroupId },
     #[error("resources.crm has {bytes} bytes, too many for the cluster state (R-LEDGER-1)")]
     LongFile { bytes: usize },
     #[error("a batch inside a batch (R-LEDGER-1)")]

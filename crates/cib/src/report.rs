@@ -63,7 +63,7 @@ impl Record {
             ReportKind::StartFailed { code, message } => {
                 self.count(report, OpAction::Start, *code, message);
                 self.stopped(resource, node, upto);
-                self.end_placement(resource, node);
+                self.end_failed_placement(resource, node);
             }
             ReportKind::StopFailed { code, message } => {
                 self.count(report, OpAction::Stop, *code, message);
@@ -134,7 +134,7 @@ impl Record {
     }
 
     /// What somebody asked for ends where it cannot be had.
-    fn end_placement(&mut self, resource: &ResourceId, node: &NodeName) {
+    fn end_failed_placement(&mut self, resource: &ResourceId, node: &NodeName) {
         let Some((group, _)) = self.model.resource(resource) else { return };
         let id = group.id.clone();
         let ends = |to: Option<&NodeName>| to.is_none_or(|to| to == node);

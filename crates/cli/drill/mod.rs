@@ -215,7 +215,12 @@ impl Drill<'_> {
         let left = self.owner() != self.group.node;
         let to = self.group.node.clone();
         let back = Request::Move { name: Some(self.group.id.clone()), from: None, to, wait: true };
-        let back = Request::AsDrill { order: Box::new(back) };
+        // The daemon ends a drill's move when the group is back. A move that preceded the drill must stay in effect.
+        let back = if self.group.asked.is_empty() { Request::AsDrill { order: Box::new(back) } } else { back };
+        if !left {
+            // Cancels a move that is still waiting. If that fails, the step has already reported the reason.
+            let _ = self.order(&back);
+        }
         let back = left.then(|| self.step("back", text, || self.bring_home(&back)));
         let mut outcomes: Vec<Outcome> = std::iter::once(there).chain(back).collect();
         if let (Some(last), false) = (outcomes.last_mut(), self.owner() == self.group.node) {

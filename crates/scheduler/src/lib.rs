@@ -50,6 +50,9 @@ pub struct Alive {
     /// Virtual IPs that something other than Hearth has added on a live node. They are not started on any node.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub foreign: BTreeMap<ResourceId, BTreeMap<NodeName, ForeignAddress>>,
+    /// Groups, each with a node that it prefers to its owner but whose service interface passes no heartbeats (R-MEM-7).
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub blocked_ports: BTreeSet<(GroupId, NodeName)>,
     /// What resources.crm wishes for the groups that it names, by the files of whoever plans.
     #[serde(skip)]
     pub rules: Rules,

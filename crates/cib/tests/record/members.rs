@@ -48,6 +48,7 @@ fn kind(entry: &Entry) -> &'static str {
         Entry::Attributes { .. } => "attributes",
         Entry::Move { .. } => "move",
         Entry::Failback { .. } => "failback",
+        Entry::EndPlacement { .. } => "end a placement",
         Entry::Clear { .. } => "clear",
         Entry::Maintain { .. } => "maintain",
         Entry::Rewrite { .. } => "rewrite",
@@ -59,7 +60,7 @@ fn kind(entry: &Entry) -> &'static str {
     }
 }
 
-const KINDS: usize = 35;
+const KINDS: usize = 36;
 
 fn attribute(of: Holder) -> Vec<AttributeChange> {
     vec![AttributeChange { of, name: "x".into(), value: Some("1".into()) }]
@@ -136,6 +137,7 @@ fn entries(it: &Cluster) -> Vec<(&'static str, Entry)> {
             },
         ),
         ("", Entry::Failback { request: request(1), groups: vec!["10.0.0.1".into()], by: "root".into() }),
+        ("", Entry::EndPlacement { group: "10.0.0.1".into(), index: it.0.applied, failed_check: None }),
         ("", Entry::Clear { request: request(1), subject: ClearSubject::All }),
         ("it", maintain(request(1))),
         ("", Entry::Version { request: request(1), version: crate::versions::version(1, 7) }),

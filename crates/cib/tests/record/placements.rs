@@ -59,3 +59,21 @@ fn a_lost_node_ends_only_the_placements_that_concern_it() {
     it.ok(Entry::Lost { node: "b".into(), admission: it.0.nodes[&NodeName::from("b")].admission });
     assert_eq!(placed(&it), ["other"]);
 }
+
+/// Harm: after an upgrade a node cannot read its log, or the end of an old move cancels a newer one.
+#[test]
+fn a_stored_end_of_a_placement_removes_only_the_placement_that_it_names() {
+    let end: Entry = serde_json::from_str(include_str!("../../../../tests/stored/wire-7/end-placement.json")).unwrap();
+    let moved_at = |index: u64, wire_version| {
+        let mut it = Cluster::new(&["one"]);
+        (it.0.applied, it.0.wire_version) = (Index(index - 1), wire_version);
+        it.ok(moving(&it, &["one"], Some("b"), None));
+        it
+    };
+    let mut it = moved_at(100, PLACEMENTS_END_FROM);
+    it.ok(end.clone());
+    assert!(placed(&it).is_empty());
+    let replaced = moved_at(101, PLACEMENTS_END_FROM).apply(end.clone());
+    assert_eq!(replaced, Err(Rejection::PlacementReplaced { group: "one".into() }));
+    assert!(matches!(moved_at(100, PLACEMENTS_END_FROM - 1).apply(end), Err(Rejection::NotSpokenYet { .. })));
+}

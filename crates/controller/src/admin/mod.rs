@@ -21,7 +21,7 @@ use crate::epoch::EpochState;
 use crate::lease::Lease;
 use crate::requests::names::{Named, find};
 use crate::requests::{Goal, Requests, Wish};
-use hearth_cib::{ClearSubject, Entry, Record};
+use hearth_cib::{ClearSubject, Entry, FAILBACK_PREFIX, Record};
 use hearth_control::{Reply, Which};
 use hearth_scheduler::Alive;
 use hearth_types::{GroupId, GroupSpec, NodeName, plain_name};
@@ -291,12 +291,17 @@ pub(crate) fn failing_back(
     };
     let mut groups: Vec<GroupId> = record.model.groups.iter().filter(away).map(|group| group.id.clone()).collect();
     // An adopted group of resources.crm has no preferred node: without its pin, its scores decide.
-    let is_unpinned = |group: &&GroupSpec| is_pinned(record, &group.id) && !away(group);
+    let was_moved = |group: &GroupSpec| !group.preferred.is_empty() && record.placements.contains_key(&group.id);
+    let is_unpinned = |group: &&GroupSpec| (is_pinned(record, &group.id) || was_moved(group)) && !away(group);
     let unpinned: Vec<GroupId> = record.model.groups.iter().filter(is_unpinned).map(|it| it.id.clone()).collect();
     if groups.is_empty() && !unpinned.is_empty() {
-        let (request, by) = (requests.next_request(cluster), format!("failback by {by}"));
+        let (request, by) = (requests.next_request(cluster), format!("{FAILBACK_PREFIX}{by}"));
+        let text = match unpinned.iter().any(|group| is_pinned(record, group)) {
+            true => "The adopted groups are no longer pinned, and may move now.",
+            false => "Earlier moves have ended. No group is running away from its preferred node.",
+        };
         let entry = Entry::Failback { request: request.clone(), groups: unpinned, by: by.clone() };
-        let goal = Goal::Said("The adopted groups are no longer pinned, and may move now.".to_owned());
+        let goal = Goal::Said(text.to_owned());
         return Ok(Wish::new(request, entry, goal).told("record", &by));
     }
     if groups.is_empty() {
@@ -307,7 +312,7 @@ pub(crate) fn failing_back(
         return Err(answer);
     }
     let request = requests.next_request(cluster);
-    let by = format!("failback by {by}");
+    let by = format!("{FAILBACK_PREFIX}{by}");
     let mut entry = Entry::Failback { request: request.clone(), groups: groups.clone(), by: by.clone() };
     match would_stay(dc, cluster, &entry, &groups, &Goal::Home) {
         Ok(idle) => leave_out(&idle, &mut groups, &mut entry),

@@ -41,7 +41,9 @@ pub(crate) fn to_move(
         let help = format!("`hearth why {group}` shows the reason");
         return Err(refused(format!("{group} is not running on any node"), Some(&help), false));
     };
-    if to.as_ref() == Some(&current) {
+    // A move to the present node replaces an earlier one that is still waiting.
+    let is_leaving = record.placements.get(&group).is_some_and(|placement| !placement.allows(&current));
+    if to.as_ref() == Some(&current) && !is_leaving {
         let text = format!("Nothing to do: {group} is already running on {current}.");
         return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
     }

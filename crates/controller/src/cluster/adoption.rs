@@ -3,14 +3,11 @@
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::effects::event::Severity;
-use hearth_cib::{Record, ResourceState};
+use hearth_cib::{PlacementKind, Record, ResourceState};
 use hearth_graph::{MAINTENANCE_ATTRIBUTE, Management};
 use hearth_types::{GroupId, GroupSpec, Incarnation, NodeName, ResourceSpec, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-/// The author of the requested placements that pin adopted groups.
-pub(crate) const PINNED_BY: &str = "adoption";
 
 /// The progress of this node's adoption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,7 +62,7 @@ pub(crate) fn is_found(record: &Record, member: &ResourceSpec, node: &NodeName) 
 
 /// Returns true if a group is pinned where it was adopted.
 pub(crate) fn is_pinned(record: &Record, group: &GroupId) -> bool {
-    record.placements.get(group).is_some_and(|placement| placement.by == PINNED_BY)
+    record.placements.get(group).is_some_and(|placement| placement.kind() == PlacementKind::Adoption)
 }
 
 impl Cluster {

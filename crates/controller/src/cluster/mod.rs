@@ -6,6 +6,7 @@
 pub(crate) mod address_names;
 mod addresses;
 pub(crate) mod adoption;
+mod blocked_ports;
 mod boot;
 pub(crate) mod connectivity;
 pub(crate) mod foreign_addresses;

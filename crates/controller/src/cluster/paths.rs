@@ -41,7 +41,7 @@ impl SegmentKind {
 
 /// The lines that lead to a peer, or may: of the `ucast` lines of one path those to its addresses, where one
 /// of them is known; all others.
-fn lines_to(media: &[Medium], is_theirs: impl Fn(IpAddr) -> bool) -> Vec<usize> {
+pub(super) fn lines_to(media: &[Medium], is_theirs: impl Fn(IpAddr) -> bool) -> Vec<usize> {
     let theirs: Vec<&Medium> =
         media.iter().filter(|medium| matches!(medium, Medium::Ucast { peer, .. } if is_theirs(*peer))).collect();
     let leads_elsewhere =

@@ -3,11 +3,11 @@
 //! This precedes planning: a plan that did not know all adopted groups would stop or misplace their dependents.
 
 use crate::cluster::Cluster;
-use crate::cluster::adoption::{PINNED_BY, Step, is_found};
+use crate::cluster::adoption::{Step, is_found};
 use crate::effects::Effects;
 use crate::fencing::Fencing;
 use crate::requests::Requests;
-use hearth_cib::Entry;
+use hearth_cib::{ADOPTION_AUTHOR, Entry};
 use hearth_types::{GroupId, NodeName};
 
 /// Proposes the next entries. Returns true if planning must wait.
@@ -65,6 +65,12 @@ fn pin(cluster: &mut Cluster, requests: &mut Requests, groups: &[GroupId], node:
     let groups: Vec<GroupId> = groups.iter().filter(is_away).cloned().collect();
     if !groups.is_empty() {
         let request = requests.next_request(cluster);
-        cluster.propose(Entry::Move { request, groups, to: Some(node.clone()), away_from: None, by: PINNED_BY.into() });
+        cluster.propose(Entry::Move {
+            request,
+            groups,
+            to: Some(node.clone()),
+            away_from: None,
+            by: ADOPTION_AUTHOR.into(),
+        });
     }
 }

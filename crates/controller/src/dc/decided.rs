@@ -113,6 +113,8 @@ fn tell_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry
         Entry::Override { change, by, .. } => overridden(change, by),
         Entry::Report(report) => return note_report(cluster, fx, now, report),
         Entry::Move { by, groups, .. } => move_requested(groups, by),
+        Entry::EndPlacement { failed_check: None, .. } => return,
+        Entry::EndPlacement { group, failed_check: Some((node, check)), .. } => move_ended(group, node, check),
         Entry::Failback { by, .. } => {
             (Severity::Info, "failback-requested", "record".to_owned(), failback_requested(entry, by))
         }
@@ -229,6 +231,11 @@ fn move_requested(groups: &[GroupId], by: &str) -> (Severity, &'static str, Stri
     let names: Vec<&str> = groups.iter().map(GroupId::as_str).collect();
     let text = format!("A move of {} was requested ({by}).", names.join(", "));
     (Severity::Info, "move-requested", "record".to_owned(), text)
+}
+
+fn move_ended(group: &GroupId, node: &NodeName, check: &str) -> (Severity, &'static str, String, String) {
+    let text = format!("An earlier move or adoption no longer keeps {group} on {node}, which fails the check {check}.");
+    (Severity::Info, "move-ended", group.to_string(), text)
 }
 
 fn failback_requested(entry: &Entry, by: &str) -> String {

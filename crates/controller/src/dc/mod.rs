@@ -6,6 +6,7 @@ pub(crate) mod failure_expiry;
 pub(crate) mod flap_damping;
 pub(crate) mod last_resort;
 pub(crate) mod node_loss;
+mod placement_expiry;
 pub(crate) mod plans;
 mod stop_reasons;
 
@@ -14,6 +15,7 @@ use crate::cluster::Cluster;
 use crate::cluster::address_names::spelt_out;
 use crate::dc::failure_expiry::FailureAges;
 use crate::dc::flap_damping::FlapDamping;
+use crate::dc::placement_expiry::AcceptedFailures;
 use crate::dc::plans::Plans;
 use crate::dc::stop_reasons::StopReasons;
 use crate::effects::Effects;
@@ -45,6 +47,8 @@ pub(crate) struct Dc {
     placements: u64,
     #[serde(default, skip_serializing_if = "StopReasons::is_empty")]
     stop_reasons: StopReasons,
+    #[serde(default, skip_serializing_if = "AcceptedFailures::is_empty")]
+    accepted_failures: AcceptedFailures,
     /// What is still to be planned.
     #[serde(skip)]
     plans: Plans,
@@ -302,6 +306,7 @@ impl Dc {
             without_disk,
             quarantined,
             foreign,
+            blocked_ports: cluster.blocked_ports(),
             rules: rules.clone(),
             graph: graph.clone(),
             failing,

@@ -127,6 +127,7 @@ impl Node {
         let_leavers_go(&mut self.cluster);
         shrink_voters(&mut self.cluster, &self.lease, now);
         self.epoch.invite(&mut self.cluster, &self.lease, now);
+        self.dc.propose_placement_ends(&mut self.cluster);
         self.dc.propose_plan(&mut self.cluster, &mut self.requests, &mut self.fencing, &mut self.fx);
     }
 }

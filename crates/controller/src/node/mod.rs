@@ -360,6 +360,7 @@ impl Node {
         for _ in 0..ROUNDS_MAX {
             let moved = self.drain_ledger(now);
             self.dc.follow_failures(&self.cluster, now);
+            self.dc.follow_placements(&self.cluster);
             self.fencing.order_keys(&self.cluster, &self.resources, &self.lease, &mut self.fx, now);
             if let Some(input) = self.resources.review_foreign_addresses(&self.cluster, &mut self.fx, now) {
                 self.tell(now, input);

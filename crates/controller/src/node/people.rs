@@ -19,6 +19,7 @@ use crate::fencing::commands::other_that_is_silent;
 use crate::node::Node;
 use crate::requests::{Early, Wish};
 use crate::resources::node_attributes;
+use hearth_cib::{DRILL_SUFFIX, MOVE_PREFIX};
 use hearth_config::{Config, ListChange};
 use hearth_control::{Reply, Request, Which};
 use hearth_types::{NodeName, Timestamp};
@@ -112,7 +113,7 @@ impl Node {
                 self.order_move_of(now, token, (name, from, to, wait), &by);
             }
             Request::Drill { text } => announce_drill(&mut self.fx, &self.cluster, now, token, &text, &by),
-            Request::AsDrill { order } => self.take_request(now, token, *order, format!("{by} as a drill")),
+            Request::AsDrill { order } => self.take_request(now, token, *order, format!("{by}{DRILL_SUFFIX}")),
             Request::History { for_change } => self.answer_history(token, for_change),
             Request::CommitVersion { version } => {
                 let wish = changeable(&self.cluster, &self.lease, &self.epoch)
@@ -187,7 +188,7 @@ impl Node {
         let moves = changeable(&self.cluster, &self.lease, &self.epoch)
             .and_then(|record| to_move(&self.cluster, record, name.as_deref(), from.as_deref(), to));
         let wish = moves.and_then(|moves| {
-            moving(&mut self.requests, &self.cluster, &self.dc, moves, format!("move by {by}"), wait)
+            moving(&mut self.requests, &self.cluster, &self.dc, moves, format!("{MOVE_PREFIX}{by}"), wait)
         });
         self.order(now, token, wish);
     }

@@ -10,6 +10,7 @@ use crate::wanted::{Target, permitted_members};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+use hearth_cib::PlacementKind;
 use hearth_graph::{FAILBACK_ATTRIBUTE, NodeCheck};
 use hearth_placement::{Rank, Score};
 use hearth_types::{AutoFailback, GroupSpec, NodeName};
@@ -65,23 +66,39 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns the candidates whose scores are compared. Obstacles, ping counts (R-MEM-9), an operator's move and preferred
-    /// checks each outweigh every score, in this order.
+    /// Returns the candidates whose scores are compared. Each of these outweighs the later ones and every score (R-TAKE-15):
+    /// obstacles, ping counts (R-MEM-9), an operator's move, preferred checks, a blocked port, the other requested placements, and
+    /// the failback delay.
     fn eligible<'c>(&self, group: &GroupSpec, candidates: &'c [Candidate]) -> Vec<&'c Candidate> {
         let mut eligible: Vec<&Candidate> = candidates.iter().filter(|it| it.obstacle.is_none()).collect();
-        let most = eligible.iter().map(|it| it.pings).max();
-        eligible.retain(|it| Some(it.pings) == most);
         let request = self.record.placements.get(&group.id);
-        if let Some(request) = request.filter(|request| eligible.iter().any(|it| request.allows(&it.node))) {
-            eligible.retain(|it| request.allows(&it.node));
-        }
-        let most = eligible.iter().map(|it| self.passed_checks(group, &it.node)).max();
-        eligible.retain(|it| Some(self.passed_checks(group, &it.node)) == most);
         let owner = self.record.assignments.get(&group.id).map(|assignment| &assignment.node);
-        if eligible.iter().any(|it| Some(&it.node) == owner) {
+        keep_best(&mut eligible, |it| it.pings);
+        if let Some(request) = request.filter(|request| request.kind() == PlacementKind::Move) {
+            keep_best(&mut eligible, |it| request.allows(&it.node));
+        }
+        keep_best(&mut eligible, |it| self.passed_checks(group, &it.node));
+        let can_stay = |eligible: &[&Candidate]| eligible.iter().any(|it| Some(&it.node) == owner);
+        if can_stay(&eligible) {
+            eligible.retain(|it| !self.is_port_blocked(group, &it.node));
+        }
+        if let Some(request) = request {
+            keep_best(&mut eligible, |it| request.allows(&it.node));
+        }
+        if can_stay(&eligible) {
             eligible.retain(|it| Some(&it.node) == owner || !self.is_failback_delayed(&it.node));
         }
         eligible
+    }
+
+    /// Returns true if a failback to a node must wait until heartbeats pass on its service interface. A drill does not wait,
+    /// because the group has just been running there.
+    pub(super) fn is_port_blocked(&self, group: &GroupSpec, node: &NodeName) -> bool {
+        let is_drill =
+            || self.record.placements.get(&group.id).is_some_and(|it| it.kind() == PlacementKind::DrillReturn);
+        let is_owner = || self.record.assignments.get(&group.id).is_some_and(|it| it.node == *node);
+        let ports = &self.view.blocked_ports;
+        !ports.is_empty() && ports.contains(&(group.id.clone(), node.clone())) && !is_drill() && !is_owner()
     }
 
     /// Returns true if a node has not yet been ready for the time of `auto_failback on TIME`.
@@ -155,6 +172,13 @@ impl Planner<'_> {
             all.iter_mut().filter(|candidate| candidate.is_worn()).for_each(|worn| worn.obstacle = None);
         }
         all
+    }
+}
+
+/// Keeps the candidates with the highest key.
+fn keep_best<K: Ord>(candidates: &mut Vec<&Candidate>, key: impl Fn(&Candidate) -> K) {
+    if let Some(best) = candidates.iter().map(|it| key(it)).max() {
+        candidates.retain(|it| key(it) == best);
     }
 }
 

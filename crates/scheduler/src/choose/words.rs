@@ -69,12 +69,18 @@ impl Planner<'_> {
         if !is_assigned && let Err(rejection) = self.record.check_exclusive(group, &candidate.node) {
             return format!("waiting: {}", rejection.plain());
         }
-        if let Some(placement) = self.record.placements.get(&group.id) {
-            return format!("could run it, but {} takes precedence", placement.by);
-        }
+        let request = self.record.placements.get(&group.id);
+        let is_allowed = request.is_none_or(|request| request.allows(&candidate.node));
         let owner = self.record.assignments.get(&group.id).map(|assignment| &assignment.node);
-        if owner.is_some_and(|owner| self.passed_checks(group, &candidate.node) < self.passed_checks(group, owner)) {
+        let passes_fewer = |owner| self.passed_checks(group, &candidate.node) < self.passed_checks(group, owner);
+        if is_allowed && owner.is_some_and(passes_fewer) {
             return "could run it, but passes fewer of its checks".into();
+        }
+        if is_allowed && self.is_port_blocked(group, &candidate.node) {
+            return "could run it and is preferred, but no heartbeats pass on its service interface".into();
+        }
+        if let Some(placement) = request {
+            return format!("could run it, but {} takes precedence", placement.by);
         }
         match is_assigned {
             true if candidate.rank < rank && self.is_failback_delayed(&candidate.node) => {

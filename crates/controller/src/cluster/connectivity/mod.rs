@@ -259,6 +259,12 @@ impl Connectivity {
         self.homes.get(resource)
     }
 
+    /// Returns the interfaces that carry heartbeats, each with its virtual IPs.
+    pub(crate) fn shared_interfaces(&self) -> impl Iterator<Item = (&str, &BTreeSet<ResourceId>)> {
+        let named = self.homes.interfaces().filter_map(|(name, addresses)| Some((name?, addresses)));
+        named.filter(|(name, _)| self.media.contains(*name))
+    }
+
     fn port(&self, interface: Option<&str>) -> Option<&Port> {
         self.ports.get(interface?)
     }

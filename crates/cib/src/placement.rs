@@ -1,0 +1,57 @@
+//! The kinds of requested placements, and the entry that ends one (R-TAKE-15).
+//!
+//! The kind follows from [`RequestedPlacement::by`], which every release stores in the same form. The texts below are therefore
+//! a stored format.
+
+use hearth_types::{GroupId, Index};
+
+use crate::{Record, Rejection, RequestedPlacement};
+
+/// The first wire version with [`crate::Entry::EndPlacement`].
+pub const PLACEMENTS_END_FROM: u8 = 7;
+
+/// The author of the placements that pin adopted groups.
+pub const ADOPTION_AUTHOR: &str = "adoption";
+/// What precedes the user of `hearth failback`.
+pub const FAILBACK_PREFIX: &str = "failback by ";
+/// What precedes the user of `hearth move`.
+pub const MOVE_PREFIX: &str = "move by ";
+/// What follows the user of `hearth drill`.
+pub const DRILL_SUFFIX: &str = " as a drill";
+
+/// The origin of a requested placement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PlacementKind {
+    /// An operator has chosen the node. Only this kind overrides `prefers::` checks.
+    Move,
+    /// The group was found running on the node.
+    Adoption,
+    /// The group should return to its preferred node, and the placement ends there.
+    Failback,
+    /// The group should return to the node that it had before a drill, and the placement ends there.
+    DrillReturn,
+}
+
+impl RequestedPlacement {
+    /// Returns the origin of the placement.
+    pub fn kind(&self) -> PlacementKind {
+        match self.by.as_str() {
+            ADOPTION_AUTHOR => PlacementKind::Adoption,
+            by if by.starts_with(FAILBACK_PREFIX) => PlacementKind::Failback,
+            by if by.starts_with(MOVE_PREFIX) && by.ends_with(DRILL_SUFFIX) => PlacementKind::DrillReturn,
+            _ => PlacementKind::Move,
+        }
+    }
+}
+
+impl Record {
+    /// Removes the placement that the entry at `index` has requested. A newer one stays.
+    pub(crate) fn end_placement(&mut self, group: &GroupId, index: Index) -> Result<(), Rejection> {
+        self.spoken_from(PLACEMENTS_END_FROM)?;
+        if self.placements.get(group).is_none_or(|placement| placement.index != index) {
+            return Err(Rejection::PlacementReplaced { group: group.clone() });
+        }
+        self.placements.remove(group);
+        Ok(())
+    }
+}

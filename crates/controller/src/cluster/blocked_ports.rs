@@ -1,0 +1,91 @@
+//! Finds the nodes whose service interface has a link but passes no heartbeats (R-MEM-7).
+//!
+//! Under spanning tree, a switch port forwards nothing for up to 50 s after its link has come up. A failback in that time takes a
+//! working service off the network.
+
+use crate::cluster::Cluster;
+use crate::cluster::connectivity::interface_of;
+use crate::cluster::paths::lines_to;
+use hearth_cib::PlacementKind;
+use hearth_types::{AutoFailback, GroupId, GroupSpec, LinkId, NodeName};
+use std::collections::BTreeSet;
+
+/// For how many keepalive intervals a heartbeat proves that its path works. A path counts as up for a whole deadtime, which may be
+/// longer than the cable was out.
+const FRESH_KEEPALIVES: u32 = 2;
+
+impl Cluster {
+    /// Returns the value of [`hearth_scheduler::Alive::blocked_ports`].
+    pub(crate) fn blocked_ports(&self) -> BTreeSet<(GroupId, NodeName)> {
+        let mut blocked = BTreeSet::new();
+        let Some(record) = self.record_with_pending() else { return blocked };
+        let rank = |group: &GroupSpec, node: &NodeName| group.preferred.iter().take_while(|it| *it != node).count();
+        for (interface, addresses) in self.connectivity.shared_interfaces() {
+            let media = self.config.cluster.media.iter().enumerate();
+            let links: Vec<usize> =
+                media.filter(|(_, it)| interface_of(it).as_deref() == Some(interface)).map(|(at, _)| at).collect();
+            for node in record.node_order.iter().filter(|node| self.is_port_blocked(node, &links)) {
+                let groups = addresses.iter().filter_map(|id| Some(record.model.resource(id)?.0));
+                let is_away = |group: &&GroupSpec| {
+                    record.assignments.get(&group.id).is_some_and(|it| rank(group, node) < rank(group, &it.node))
+                };
+                blocked.extend(groups.filter(is_away).map(|group| (group.id.clone(), node.clone())));
+            }
+        }
+        blocked
+    }
+
+    /// Returns true if a failback may be waiting for nothing but the next heartbeats.
+    pub(crate) fn awaits_blocked_port(&self) -> bool {
+        let Some(record) = self.record() else { return false };
+        let fails_back = record.model.auto_failback == AutoFailback::On
+            || record.placements.values().any(|placement| placement.kind() == PlacementKind::Failback);
+        fails_back && !self.blocked_ports().is_empty()
+    }
+
+    /// Returns true if a live node should exchange heartbeats over `links`, and does so with no other node.
+    fn is_port_blocked(&self, node: &NodeName, links: &[usize]) -> bool {
+        let mut peers = self.members.peers().filter(|(_, peer)| peer.is_alive()).map(|(name, _)| name);
+        let works = |peer: &NodeName| self.exchanges_heartbeats(peer, links);
+        let has_path = |peer: &NodeName| {
+            let lines = lines_to(&self.config.cluster.media, |address| self.is_address_of(peer, address));
+            lines.iter().any(|line| links.contains(line))
+        };
+        if *node == self.local {
+            let peers: Vec<&NodeName> = peers.collect();
+            return !peers.iter().copied().any(works) && peers.into_iter().any(has_path);
+        }
+        if works(node) || !self.members.is_alive(node) || !has_path(node) {
+            return false;
+        }
+        // If this node hears nobody there, its own port may be the blocked one. The report of `node` on third nodes decides then.
+        let hears_others = self.reported_links(node).any(|(of, heard)| *of != self.local && includes(heard, links));
+        !hears_others || peers.any(works)
+    }
+
+    /// Returns true if a heartbeat of a peer has just arrived over one of `links`, and the peer hears this node there too.
+    fn exchanges_heartbeats(&self, node: &NodeName, links: &[usize]) -> bool {
+        let Some(peer) = self.members.peer(node) else { return false };
+        let limit = self.config.cluster.timing.keepalive * FRESH_KEEPALIVES;
+        let is_fresh = |(link, state): (&LinkId, &hearth_membership::PeerLink)| {
+            links.contains(&usize::from(link.0)) && self.last_wake_at().since(state.last_heard_at) <= limit
+        };
+        // The peer may number its paths differently. It hears this node on all of them if it counts as many as this node does.
+        let is_heard = |heard: u64| {
+            includes(heard, links) || heard.count_ones() as usize >= peer.links.values().filter(|it| it.up).count()
+        };
+        peer.links.iter().any(is_fresh)
+            && self.reported_links(node).find(|(of, _)| **of == self.local).is_none_or(|(_, heard)| is_heard(heard))
+    }
+
+    /// Returns the nodes that a peer hears, each with a bit for every path on which it does.
+    fn reported_links(&self, node: &NodeName) -> impl Iterator<Item = (&NodeName, u64)> + use<'_> {
+        let heartbeat = self.members.peer(node).and_then(|peer| peer.last_heartbeat.as_ref());
+        heartbeat.into_iter().flat_map(|it| &it.peers).map(|report| (&report.node, report.links))
+    }
+}
+
+/// Returns true if a mask has the bit of one of `links`. A link without a bit counts as included.
+fn includes(mask: u64, links: &[usize]) -> bool {
+    links.iter().any(|link| *link >= u64::BITS as usize || mask & (1 << link) != 0)
+}
