@@ -1,6 +1,7 @@
 //! `needs::`, `prefers::`, `notify::`, delayed failback, and what else moves with an address, under a client.
 
 use crate::bench::{Bench, PATIENCE, UDP, ms};
+use hearth_control::{AttributeOf, AttributeView, Status};
 use hearth_lab::{Files, now, wait_until};
 use std::time::Duration;
 
@@ -130,8 +131,7 @@ fn a_preferred_check_moves_only_to_a_better_node() {
     bench.served_by("b", set(&bench, "a", "sick", true));
     bench.settled("b");
     let since = set(&bench, "b", "sick", true);
-    let failures =
-        |status: &hearth_control::Status| status.attributes.iter().filter(|it| it.value.starts_with("no")).count();
+    let failures = |status: &Status| status.attributes.iter().filter(|it| it.value.starts_with("no")).count();
     bench.wait("a", "both checks fail", |status| failures(status) == 2);
     assert!(!bench.sample(since, bench.watch(ms(300))).has_left("b"));
     bench.served_by("a", set(&bench, "a", "sick", false));
@@ -146,6 +146,87 @@ fn failback_waits_for_its_delay() {
     bench.served_by("b", set(&bench, "a", "sick", true));
     let recovered = set(&bench, "a", "sick", false);
     assert!(bench.served_by("a", recovered) - recovered >= ms(2000));
+}
+
+/// Harm: the address stays with a dead proxy, because an operator once moved it there.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_move_lasts_until_a_check_begins_to_fail() {
+    let bench = cold(&format!("10.77.0.50/24/eth0 prefers::{WELL}"), "monitor 100ms prefers\n").warm();
+    let await_result = |node: &str, passes: bool| {
+        let is_reported = |it: &AttributeView| {
+            it.of == AttributeOf::Run { node: node.to_owned() } && !it.waits && (it.value == "yes") == passes
+        };
+        for viewer in ["a", "b"] {
+            bench.wait(viewer, "the result is agreed", |status| status.attributes.iter().any(is_reported));
+        }
+    };
+    set(&bench, "b", "sick", true);
+    await_result("b", false);
+    let moved = bench.served_by("b", bench.order("a", &["standby"]));
+    assert!(!bench.sample(moved, bench.watch(ms(500))).has_left("b"), "the operator has accepted that failure");
+    set(&bench, "b", "sick", false);
+    await_result("b", true);
+    bench.served_by("a", set(&bench, "b", "sick", true));
+    assert!(bench.cluster.status("a").unwrap().groups[0].asked.is_empty());
+}
+
+/// Harm: a failback or a drill pins the group, so that its checks no longer move it.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_failback_and_a_drill_leave_no_move_in_effect() {
+    let bench = cold("10.77.0.50/24/eth0", "").warm();
+    let await_no_move = |what: &str| {
+        bench.wait("a", what, |it| it.groups[0].asked.is_empty() && it.groups[0].node.as_deref() == Some("a"));
+    };
+    bench.order("a", &["standby"]);
+    bench.order("a", &["failback"]);
+    await_no_move("the failback has ended");
+    bench.order("a", &["standby"]);
+    bench.order("a", &["takeover"]);
+    bench.settled("a");
+    let drill = ["drill", "10.77.0.50", "--yes", "--keep", "/mnt/drills"];
+    bench.order("a", &drill);
+    bench.settled("a");
+    assert_eq!(bench.cluster.status("a").unwrap().groups[0].asked, ["a"], "the drill restores the earlier move");
+    bench.order("a", &["failback"]);
+    await_no_move("the failback has ended the move");
+    bench.order("a", &drill);
+    await_no_move("the drill has ended");
+}
+
+/// Harm: an owner that has lost its standby keeps the address although its database is no longer the leader.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_required_check_acts_without_a_quorum() {
+    let mut bench = cold(&format!("10.77.0.50/24/eth0 needs::{WELL}"), &format!("{FAST}unfenced_takeover no\n")).warm();
+    bench.cluster.lab.power_off("b").unwrap();
+    bench.wait("a", "there is no quorum", |status| !status.quorum);
+    set(&bench, "a", "sick", true);
+    let is_down = |status: &Status| status.health == "failed" && status.groups[0].reason.contains("a fails the check");
+    bench.wait("a", "the address is gone", |status| is_down(status) && !sh(&bench, "a", "ip address").contains(".50/"));
+    bench.served_by("a", set(&bench, "a", "sick", false));
+}
+
+/// Harm: the group starts on, or waits for, a node whose check has never passed since its boot.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn no_result_outlasts_a_power_failure() {
+    for kind in ["needs", "prefers"] {
+        let ha_cf = format!("monitor 100ms {kind}\nfall 100\n");
+        let mut bench = cold(&format!("10.77.0.50/24/eth0 {kind}::{WELL}"), &ha_cf).warm();
+        bench.order("a", &["clear"]);
+        ["a", "b"].iter().for_each(|node| bench.cluster.lab.machine(node).unwrap().freeze().unwrap());
+        ["a", "b"].iter().for_each(|node| _ = bench.cluster.lab.power_off(node).unwrap());
+        ["a", "b"].iter().for_each(|node| bench.cluster.lab.power_on(node).unwrap());
+        set(&bench, "a", "sick", true);
+        ["a", "b"].iter().for_each(|node| bench.cluster.start(node).unwrap());
+        bench.wait("b", "b has the group", |it| it.groups.iter().any(|it| it.node.as_deref() == Some("b")));
+        let timeline = String::from_utf8(bench.cluster.hearth("a", &["timeline"]).unwrap().stdout).unwrap();
+        let since_boot = timeline.rsplit("hearthd started").next().unwrap();
+        assert!(!since_boot.contains("has failed"), "b has waited for `fall` failures:\n{timeline}");
+        assert!(kind == "prefers" || !since_boot.contains("eth0: starting"), "{timeline}");
+    }
 }
 
 /// Harm: a hook misses a change, gets two out of order, or fails unnoticed.

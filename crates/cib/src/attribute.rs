@@ -77,6 +77,12 @@ impl Attributes {
         self.said.get(node).filter(|(run, _)| *run == incarnation).map_or(0, |(_, number)| *number)
     }
 
+    /// Returns the names of the attributes that a node has until it leaves.
+    pub fn of_run<'a>(&'a self, node: &NodeName) -> impl Iterator<Item = &'a str> + use<'a> {
+        let holder = Holder::Run(node.clone());
+        self.values.range(move |(of, _)| of.cmp(&holder)).map(|((_, name), _)| name.as_str())
+    }
+
     /// All of them: whose, name, value.
     pub fn iter(&self) -> impl Iterator<Item = (&Holder, &str, &str)> {
         self.values.iter().map(|((of, name), value)| (of, name.as_str(), value.as_str()))

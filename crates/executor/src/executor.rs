@@ -8,7 +8,8 @@ use alloc::vec::Vec;
 use hearth_cib::{MemberState, Record};
 use hearth_graph::Graph;
 use hearth_types::{
-    Admission, AssignmentId, EpochName, FailurePolicy, Incarnation, NodeName, OpAction, OpId, ResourceId, Timestamp,
+    Admission, AssignmentId, EpochName, FailurePolicy, GroupId, Incarnation, NodeName, OpAction, OpId, ResourceId,
+    Timestamp,
 };
 use serde::{Deserialize, Serialize};
 
@@ -18,7 +19,7 @@ use crate::outbox::{Outbox, admitted};
 use crate::started::StartedList;
 use crate::{
     AddressChange, Context, ExecutorInput, ExecutorOutput, ExecutorTimer, LocalState, Note, NoteKind, OpenFailure,
-    OutgoingReport, Policy, Rights, StartedResource,
+    OutgoingReport, Policy, Rights, StartedResource, UnmetCheck,
 };
 
 /// This node's share of the plan.
@@ -42,6 +43,9 @@ pub struct Executor {
     /// The last [`ExecutorInput::Peers`].
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) peers: Option<BTreeMap<NodeName, Incarnation>>,
+    /// The last [`ExecutorInput::UnmetChecks`].
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) unmet_checks: BTreeMap<GroupId, UnmetCheck>,
     /// This node has the attribute `maintenance`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) node_in_maintenance: bool,
@@ -99,6 +103,7 @@ impl Executor {
             configured: Default::default(),
             context: Context::default(),
             peers: None,
+            unmet_checks: BTreeMap::new(),
             node_in_maintenance: false,
             stop_everything: false,
             now: Timestamp::ZERO,
@@ -158,6 +163,7 @@ impl Executor {
                     return;
                 }
             }
+            ExecutorInput::UnmetChecks(unmet) => self.set_unmet_checks(unmet),
             ExecutorInput::Peers(peers) => self.peers = Some(peers),
             ExecutorInput::Failing(failing) => {
                 self.failing = failing;

@@ -23,7 +23,9 @@ impl Executor {
     pub fn state_for_people(&self, id: &ResourceId) -> LocalState {
         let waits = |it: &Local| match it.shown() {
             LocalState::Started => self.is_left_alone(id) || (it.ignored && self.is_only_monitored(id)),
-            LocalState::Stopped if self.wanted(id) && self.is_unmanaged(it, true) => true,
+            LocalState::Stopped if self.wanted(id) && (self.is_unmanaged(it, true) || self.is_banned_by_check(it)) => {
+                true
+            }
             LocalState::Stopped => self.wanted(id) && (self.is_left_alone(id) || self.halted_by(id, it).is_some()),
             _ => false,
         };

@@ -57,6 +57,15 @@ pub struct Context {
     pub is_adopting: bool,
 }
 
+/// Why this node does not satisfy the `needs::` checks of a group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UnmetCheck {
+    /// This check has no result yet. Running members keep running, but none is started.
+    Pending(String),
+    /// This check fails. The group is stopped, whatever the cluster state says.
+    Failed(String),
+}
+
 /// What somebody else, or the kernel, did to an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AddressChange {
@@ -113,6 +122,8 @@ pub enum ExecutorInput<'a> {
     },
     /// The circumstances of this node.
     Context(Context),
+    /// The groups whose `needs::` checks do not all pass on this node.
+    UnmetChecks(BTreeMap<GroupId, UnmetCheck>),
     /// The other nodes that can respond to a change of the cluster state, each with its incarnation. Until this is given, all can.
     Peers(BTreeMap<NodeName, Incarnation>),
     /// What follows when something fails while it runs.

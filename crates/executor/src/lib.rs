@@ -34,6 +34,7 @@ mod local;
 mod management;
 mod migration;
 mod monitors;
+mod node_checks;
 mod outbox;
 mod peers;
 mod remote;
@@ -49,6 +50,6 @@ mod tell;
 pub use executor::Executor;
 pub use io::{
     AddressChange, Context, ExecutorInput, ExecutorOutput, ExecutorTimer, LocalState, Note, NoteKind, OpenFailure,
-    OutgoingReport, Policy, Rights, StartedResource,
+    OutgoingReport, Policy, Rights, StartedResource, UnmetCheck,
 };
 pub use started::StartedList;

@@ -118,6 +118,7 @@ impl Executor {
         let spec = it.to_stop();
         let why = match survey.intent(id) {
             Intent::Stop if !self.kept => "stopping (this node is no longer allowed to run resources)",
+            Intent::Stop if self.is_banned_by_check(it) => "stopping (a needs:: check fails on this node)",
             Intent::Stop => "stopping (it should no longer run on this node)",
             _ if matches!(it.state, State::Dirty(Why::StartFailed { .. })) => {
                 "stopping, to clean up after its failed start"
@@ -176,6 +177,9 @@ impl Executor {
     /// Why something that is wanted here is not started now. Asked again immediately before the order (R-LEASE-5).
     pub(crate) fn hindrance(&self, now: Timestamp, it: &Local, survey: &Survey) -> Option<Hindrance> {
         let id = &it.spec.id;
+        if let Some(reason) = self.check_hindrance(it) {
+            return Hindrance::passing(reason);
+        }
         if !self.rights.start || self.rights.not_after.is_some_and(|limit| now >= limit) {
             return Hindrance::passing("this node is not allowed to start resources at the moment");
         }

@@ -85,6 +85,7 @@ impl Executor {
             (false, true) if self.is_sent_from_here(id) => Intent::Rest,
             (false, true) if self.awaits_adoption(it) || self.is_found_address(it) => Intent::Rest,
             (false, _) => Intent::Stop,
+            (true, true) if self.is_banned_by_check(it) => Intent::Stop,
             (true, true) => Intent::Run,
             (true, false) if it.is_address() || self.policy.stop_all_on_loss => Intent::Stop,
             (true, false) => Intent::Leave,
@@ -143,13 +144,15 @@ impl Executor {
         let it = self.resources.get(id)?;
         let (intent, management) = (self.intent_of(it), self.management(it));
         let is_changed = self.applies_changes() && it.needs_restart();
+        // A group that is stopped for its check keeps its assignment until the DC decides otherwise.
+        let is_banned = self.kept && self.is_banned_by_check(it) && self.wanted(id);
         let it = self.resources.get_mut(id)?;
         // Nothing depends on an address so much that it must not be put back under it.
         let has_failed = matches!(it.state, State::Dirty(_)) && !it.is_address();
         // It may have become well again by itself: the old parameters are back in the record.
         let on_its_way = (it.restarting || (it.left_off && !it.is_address())) && it.state != State::Running;
         // While the peer cannot be heard it is given nothing, so a stop after a failure hands nothing over.
-        let stays_here = intent != Intent::Stop || (self.rights.only_again && self.kept);
+        let stays_here = intent != Intent::Stop || (self.rights.only_again && self.kept) || is_banned;
         it.has_run = stays_here && (it.has_run || it.state == State::Running);
         it.unwatched |= intent == Intent::Rest && management != Management::Unmanaged;
         it.left_off |= intent == Intent::Rest && management != Management::Managed && it.state == State::Stopped;

@@ -132,6 +132,8 @@ fn has_event(input: &ExecutorInput<'_>) -> bool {
         ExecutorInput::ProcessEnded { .. } => false,
         // It only puts off looks that find nothing.
         ExecutorInput::Watched { .. } => false,
+        // They delay a start, or act like the end of an assignment; tests/checks.rs covers both.
+        ExecutorInput::UnmetChecks(_) => false,
         // It only delays a start.
         ExecutorInput::ForeignAddresses(_) | ExecutorInput::Peers(_) => false,
         // Of copies that want it alone.

@@ -79,7 +79,8 @@ impl Executor {
                 };
                 return Some(Hindrance { reason, is_lasting: self.is_lasting(&wait), wait: Some(wait) });
             }
-            let waits = matches!(it.state, State::Stopped | State::Gone) && survey.intent(id) == Intent::Run;
+            let is_due = survey.intent(id) == Intent::Run || (self.is_banned_by_check(it) && self.wanted(id));
+            let waits = matches!(it.state, State::Stopped | State::Gone) && is_due;
             waits.then(|| self.hindrance(now, it, survey)).flatten()
         };
         let hindrances: Vec<Option<Hindrance>> = ids.iter().map(hindrance).collect();

@@ -2,6 +2,7 @@
 
 mod world;
 
+use hearth_executor::{ExecutorInput, UnmetCheck};
 use hearth_types::*;
 use std::time::Duration;
 use world::*;
@@ -45,4 +46,35 @@ fn what_has_a_check_of_its_own_is_left_alone() {
     // Two that ask the same service.
     fails(&mut world, "check-mail");
     assert!(changes(&world).contains(&"stop web") && !changes(&world).contains(&"stop db"), "{:?}", changes(&world));
+}
+
+fn set_unmet(world: &mut World, unmet: Option<UnmetCheck>) {
+    world.history.clear();
+    world.handle(ExecutorInput::UnmetChecks(unmet.map(|unmet| ("db".into(), unmet)).into_iter().collect()));
+    world.run();
+}
+
+/// Harm: a node without a quorum keeps serving from a database that is no longer the leader.
+#[test]
+fn a_failed_node_check_stops_its_group_without_the_dc() {
+    let mut world = World::running(&["db web", "mail"]);
+    set_unmet(&mut world, Some(UnmetCheck::Pending("needs::leader".into())));
+    assert_eq!(changes(&world), [""; 0]);
+    set_unmet(&mut world, Some(UnmetCheck::Failed("needs::leader".into())));
+    assert_eq!(changes(&world), ["stop web", "stop db"]);
+    assert!(world.waits("db").is_some_and(|reason| reason.contains("fails the check needs::leader")));
+    set_unmet(&mut world, None);
+    assert_eq!(changes(&world), ["start db", "start web"]);
+}
+
+/// Harm: after a power failure, the group starts on the strength of a result from before the boot.
+#[test]
+fn nothing_starts_before_the_first_result_of_a_node_check() {
+    let mut world = World::ready(&["db web"]);
+    set_unmet(&mut world, Some(UnmetCheck::Pending("needs::disk".into())));
+    world.assign("db");
+    world.run();
+    assert_eq!(changes(&world), [""; 0]);
+    set_unmet(&mut world, None);
+    assert_eq!(changes(&world), ["start db", "start web"]);
 }

@@ -31,6 +31,11 @@ pub struct NodeCheck {
 }
 
 impl NodeCheck {
+    /// Returns true if an attribute holds the result of a check.
+    pub fn is_attribute(name: &str) -> bool {
+        name.starts_with("needs::") || name.starts_with("prefers::")
+    }
+
     /// Returns the value of the attribute for a result.
     pub fn value(result: Result<(), &str>) -> String {
         result.map_or_else(|reason| [FAILURE_PREFIX, reason].concat(), |()| "yes".into())

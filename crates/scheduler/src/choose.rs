@@ -211,9 +211,10 @@ impl<'a> Planner<'a> {
 
     /// Returns a node whose report the group must wait for (R-TAKE-4).
     ///
-    /// Before a group is first placed, every online node reports what is running there, and the results of the group's
-    /// checks. Otherwise the node that reports first would get it. Later only a node that has never reported is waited for.
-    fn unheard(&self, group: &GroupSpec) -> Option<NodeName> {
+    /// Before a group is first placed, every online node reports what is running there. Later only a node that has never
+    /// reported is waited for. A node whose checks could take the group from `chosen` also reports their first results, or the
+    /// node that reports first would get it.
+    fn unheard(&self, group: &GroupSpec, chosen: &NodeName) -> Option<NodeName> {
         let said = |id: &ResourceId| self.record.states.range(|(known, _)| known.cmp(id)).next().is_some();
         let is_known =
             group.resources.iter().any(|it| said(&it.id) || self.record.active_nodes(&it.id).next().is_some());
@@ -221,9 +222,17 @@ impl<'a> Planner<'a> {
         let unheard = self.record.nodes.iter().find(|(name, node)| {
             let is_new = node.admission == Admission::default().next();
             let is_awaited = node.member == MemberState::Admitted && (is_new || !is_known) && !silent_or_leaving(name);
-            is_awaited && (!node.probed || self.lacks_check_result(group, name))
+            is_awaited
+                && (!node.probed || (self.lacks_check_result(group, name) && self.could_outrank(group, name, chosen)))
         });
         unheard.map(|(name, _)| name.clone()).or_else(|| self.may_tell(group))
+    }
+
+    /// Returns true if `node` would be better than `chosen` if all its checks passed.
+    fn could_outrank(&self, group: &GroupSpec, node: &NodeName, chosen: &NodeName) -> bool {
+        let rank = |node: &NodeName| group.preferred.iter().take_while(|it| *it != node).count();
+        let mut preferred = check_results(&self.record, self.view, (group, chosen), false);
+        rank(node) < rank(chosen) || preferred.any(|(_, result)| result != Some(true))
     }
 
     /// Returns true if a node could run the group, but has not yet reported one of the group's checks.

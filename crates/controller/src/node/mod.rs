@@ -365,9 +365,9 @@ impl Node {
             if let Some(input) = self.resources.review_foreign_addresses(&self.cluster, &mut self.fx, now) {
                 self.tell(now, input);
             }
+            self.follow_node_checks(now);
             self.run_executor(now);
             self.lease.report(&mut self.cluster, &mut self.agreement, &mut self.resources, now);
-            self.resources.follow_node_checks(&self.cluster, &mut self.fx, now);
             self.resources.follow_address_reports(&self.cluster, now);
             self.resources.attributes_mut().tell_attributes(&mut self.cluster, &mut self.agreement, now);
             self.update_record(now);
@@ -456,7 +456,7 @@ impl Node {
         soonest.judges(self.cluster.disk_deadline(), TimerKind::Ledger);
         soonest.judges(self.dc.failure_deadline(&self.cluster), TimerKind::Operation);
         soonest.judges(self.resources.attributes().attributes_due(&self.cluster), TimerKind::Ledger);
-        soonest.judges(self.resources.failback_deadline(&self.cluster), TimerKind::Operation);
+        soonest.judges(self.resources.node_check_deadline(&self.cluster), TimerKind::Operation);
         soonest.judges(self.cluster.wire_due(), TimerKind::Ledger);
         // While nothing is under way the ledger's clock runs along with the heartbeats.
         let without_dc = !self.cluster.ledger().has_dc() && !self.cluster.ledger().is_learner();

@@ -39,6 +39,20 @@ impl Node {
         }
     }
 
+    /// Passes the results of the node checks to the DC and the executor.
+    ///
+    /// This precedes [`Node::run_executor`]. The DC must drop the results of an earlier daemon before this node reports its
+    /// probes, and the executor must know the checks of a group before it sees the assignment.
+    pub(super) fn follow_node_checks(&mut self, now: Timestamp) {
+        if !self.resources.follow_node_checks(&self.cluster, &mut self.fx, now) {
+            return;
+        }
+        self.resources.attributes_mut().tell_attributes(&mut self.cluster, &mut self.agreement, now);
+        if let Some(unmet) = self.resources.new_unmet_checks(&self.cluster) {
+            self.tell(now, unmet);
+        }
+    }
+
     /// Tells the executor what changed since it was last told, and runs what is due.
     pub(super) fn run_executor(&mut self, now: Timestamp) {
         let failing = self.cluster.failing();

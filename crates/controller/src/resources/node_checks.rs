@@ -4,21 +4,33 @@ use super::Resources;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::{Output, Severity};
+use hearth_executor::{ExecutorInput, UnmetCheck};
 use hearth_graph::{FAILBACK_ATTRIBUTE, NodeCheck};
 use hearth_types::output::one_line;
 use hearth_types::resource::check::Schedule;
 use hearth_types::{Admission, GroupId, Timestamp};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// The most characters of a reason that enter the cluster state.
 const REASON_MAX: usize = 200;
+/// How long after the timeout of its first run a check without a result is overdue. This allows a second run by default.
+const FIRST_RESULT_MARGIN: Duration = Duration::from_secs(1);
+/// The longest time for which a healthy node may wait for the first result of a node that the group prefers.
+const FIRST_RESULT_MAX: Duration = Duration::from_secs(5);
 
 /// The checks that the driver is running, and their results.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct NodeChecks {
     running: BTreeMap<String, Schedule>,
     results: BTreeMap<String, Result<(), String>>,
+    /// When each check that has no result yet began to run.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pending: BTreeMap<String, Timestamp>,
+    /// The pending checks that count as failed in the cluster state.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    overdue: BTreeSet<String>,
     /// When this node last joined or recovered from a failed check, and its admission.
     ready_since: Option<(Timestamp, Admission)>,
 }
@@ -28,10 +40,55 @@ impl NodeChecks {
         *self == NodeChecks::default()
     }
 
-    /// Returns whether all required checks of a group pass here, or `None` while one has no result.
-    pub(super) fn is_fit(&self, cluster: &Cluster, group: &GroupId) -> Option<bool> {
+    /// Tells the driver if the checks of the graph in force differ from those that are running.
+    fn run(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
+        // The planner waits for the results of every node that the cluster state does not list as a witness.
+        let is_witness = cluster.record().map(|record| record.model.is_witness(cluster.local()));
+        let runs_checks = !is_witness.unwrap_or_else(|| cluster.config().resources.is_witness(cluster.local()));
+        let wanted = cluster.graph().checks().values().flatten().filter(|_| runs_checks);
+        let wanted: BTreeMap<String, Schedule> = wanted.map(|it| (it.attribute.clone(), it.schedule)).collect();
+        if wanted == self.running {
+            return;
+        }
+        self.results.retain(|name, _| wanted.contains_key(name));
+        self.pending.retain(|name, _| wanted.contains_key(name));
+        self.overdue.retain(|name| wanted.contains_key(name));
+        self.pending.extend(wanted.keys().filter(|name| !self.running.contains_key(*name)).map(|it| (it.clone(), now)));
+        self.running.clone_from(&wanted);
+        fx.out.push(Output::RunChecks { checks: wanted });
+    }
+
+    /// Returns the pending checks that are not overdue yet, each with the time at which it will be.
+    fn first_result_deadlines(&self) -> impl Iterator<Item = (&String, Timestamp)> {
+        self.pending.iter().filter(|(name, _)| !self.overdue.contains(*name)).filter_map(|(name, began_at)| {
+            let wait = (self.running.get(name)?.timeout + FIRST_RESULT_MARGIN).min(FIRST_RESULT_MAX);
+            Some((name, *began_at + wait))
+        })
+    }
+
+    /// Returns the value that the attribute of a check should have.
+    fn value(&self, name: &str) -> Option<String> {
+        let result = self.results.get(name).map(|result| result.as_ref().copied().map_err(String::as_str));
+        result.or_else(|| self.overdue.contains(name).then_some(Err("it has not passed yet"))).map(NodeCheck::value)
+    }
+
+    /// Returns a required check of a group that fails here, or else one that has no result.
+    fn unmet(&self, cluster: &Cluster, group: &GroupId) -> Option<UnmetCheck> {
         let checks = cluster.graph().checks().get(group).into_iter().flatten().filter(|check| check.is_required);
-        checks.map(|check| self.results.get(&check.attribute)).try_fold(true, |all, it| Some(all & it?.is_ok()))
+        let find = |result: Option<bool>| {
+            let has_result = |check: &&NodeCheck| self.results.get(&check.attribute).map(Result::is_ok) == result;
+            checks.clone().find(has_result).map(|check| check.attribute.clone())
+        };
+        find(Some(false)).map(UnmetCheck::Failed).or_else(|| find(None).map(UnmetCheck::Pending))
+    }
+
+    /// Returns whether all required checks of a group pass here, or `None` while that is not known.
+    pub(super) fn is_fit(&self, cluster: &Cluster, group: &GroupId) -> Option<bool> {
+        match self.unmet(cluster, group) {
+            None => Some(true),
+            Some(UnmetCheck::Failed(_)) => Some(false),
+            Some(UnmetCheck::Pending(_)) => None,
+        }
     }
 }
 
@@ -47,6 +104,10 @@ impl Resources {
         let checks = &mut self.node_checks;
         if !checks.running.contains_key(name) {
             return None;
+        }
+        checks.pending.remove(name);
+        if checks.overdue.remove(name) {
+            checks.ready_since = None;
         }
         let result = result.map_err(|reason| one_line(&reason).chars().take(REASON_MAX).collect());
         let was_failing = checks.results.insert(name.to_owned(), result.clone()).is_some_and(|it| it.is_err());
@@ -71,42 +132,74 @@ impl Resources {
         }
     }
 
-    /// Has the driver run the checks of the graph in force, and keeps this node's attributes equal to their results.
-    pub(crate) fn follow_node_checks(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
-        let (graph, checks) = (cluster.graph(), &mut self.node_checks);
-        if graph.checks().is_empty() && graph.failback_delay().is_none() && checks.is_empty() {
-            return;
+    /// Has the driver run the checks of the graph in force, and keeps this node's attributes equal to their results. Returns false
+    /// if there is nothing to follow.
+    pub(crate) fn follow_node_checks(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) -> bool {
+        let graph = cluster.graph();
+        let is_unused = graph.checks().is_empty() && graph.failback_delay().is_none() && self.node_checks.is_empty();
+        if is_unused && stored_checks(cluster).next().is_none() {
+            return false;
         }
-        // The planner waits for the results of every node that the cluster state does not list as a witness.
-        let is_witness = cluster.record().map(|record| record.model.is_witness(cluster.local()));
-        let runs_checks = !is_witness.unwrap_or_else(|| cluster.config().resources.is_witness(cluster.local()));
-        let wanted = graph.checks().values().flatten().filter(|_| runs_checks);
-        let wanted: BTreeMap<String, Schedule> = wanted.map(|it| (it.attribute.clone(), it.schedule)).collect();
-        if wanted != checks.running {
-            for name in checks.running.keys().filter(|name| !wanted.contains_key(*name)) {
-                checks.results.remove(name);
-                self.attributes.set_local(cluster, now, name, None);
-            }
-            checks.running.clone_from(&wanted);
-            fx.out.push(Output::RunChecks { checks: wanted });
-        }
+        self.node_checks.run(cluster, fx, now);
+        self.note_overdue_checks(cluster, now);
+        // The cluster state accepts attributes only from the run that it has admitted.
         let member = cluster.record().filter(|record| record.is_admitted(cluster.local()));
-        let Some(admission) = member.and_then(|record| record.nodes.get(cluster.local())).map(|it| it.admission) else {
-            return;
+        let member = member.and_then(|record| record.nodes.get(cluster.local()));
+        let Some(admission) = member.filter(|it| it.incarnation == cluster.incarnation()).map(|it| it.admission) else {
+            return true;
         };
-        for (name, result) in &checks.results {
-            let value = NodeCheck::value(result.as_ref().copied().map_err(String::as_str));
-            self.attributes.set_local(cluster, now, name, Some(value));
+        let checks = &mut self.node_checks;
+        // Attributes outlast a restart of the daemon, and a reboot that the other nodes have not noticed.
+        let obsolete = stored_checks(cluster).filter(|name| !checks.running.contains_key(*name));
+        for name in checks.running.keys().map(String::as_str).chain(obsolete) {
+            self.attributes.set_local(cluster, now, name, checks.value(name));
         }
         let since = checks.ready_since.filter(|(_, known)| *known == admission).map_or(now, |(since, _)| since);
         checks.ready_since = graph.failback_delay().map(|_| (since, admission));
         let is_ready = graph.failback_delay().map(|delay| if now >= since + delay { "yes" } else { "no" });
         self.attributes.set_local(cluster, now, FAILBACK_ATTRIBUTE, is_ready.map(str::to_owned));
+        true
     }
 
-    /// Returns when the failback delay will end.
-    pub(crate) fn failback_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
-        let (since, _) = self.node_checks.ready_since?;
-        Some(since + cluster.graph().failback_delay()?).filter(|at| *at > cluster.last_wake_at())
+    /// Marks the checks that have not passed in time after their start, so that no other node waits for `fall` failures.
+    ///
+    /// A check keeps its full count if one of its groups was already running here. Otherwise a single failure after a restart of
+    /// the daemon, or after a reload, would move that group.
+    fn note_overdue_checks(&mut self, cluster: &Cluster, now: Timestamp) {
+        let (checks, Some(record)) = (&mut self.node_checks, cluster.record()) else { return };
+        let is_protected = |name: &str, began_at: Timestamp| {
+            let users = cluster.graph().checks().iter().filter(|(_, all)| all.iter().any(|it| it.attribute == name));
+            let mut members = users.filter_map(|(id, _)| record.model.group(id)).flat_map(|group| &group.resources);
+            members.any(|member| self.executor.may_have_run_since(&member.id, began_at))
+        };
+        let due = checks.first_result_deadlines().filter(|(_, at)| now >= *at).map(|(name, _)| name);
+        let overdue: Vec<String> = due.filter(|name| !is_protected(name, checks.pending[*name])).cloned().collect();
+        checks.overdue.extend(overdue);
     }
+
+    /// Returns the unmet checks as an input, unless the executor has them.
+    pub(crate) fn new_unmet_checks(&self, cluster: &Cluster) -> Option<ExecutorInput<'static>> {
+        let unmet = |group: &GroupId| Some((group.clone(), self.node_checks.unmet(cluster, group)?));
+        let unmet: BTreeMap<GroupId, UnmetCheck> = cluster.graph().checks().keys().filter_map(unmet).collect();
+        (unmet != *self.executor.unmet_checks()).then_some(ExecutorInput::UnmetChecks(unmet))
+    }
+
+    /// Returns when a first result will be overdue, or the failback delay will end.
+    pub(crate) fn node_check_deadline(&self, cluster: &Cluster) -> Option<Timestamp> {
+        let checks = &self.node_checks;
+        let failback =
+            checks.ready_since.zip(cluster.graph().failback_delay()).map(|((since, _), delay)| since + delay);
+        checks
+            .first_result_deadlines()
+            .map(|(_, at)| at)
+            .chain(failback)
+            .filter(|at| *at > cluster.last_wake_at())
+            .min()
+    }
+}
+
+/// Returns the names of the checks for which the cluster state holds a result of this node.
+fn stored_checks(cluster: &Cluster) -> impl Iterator<Item = &str> {
+    let attributes = cluster.record().into_iter().flat_map(|record| record.attributes.of_run(cluster.local()));
+    attributes.filter(|name| NodeCheck::is_attribute(name))
 }

@@ -18,7 +18,7 @@ impl Planner<'_> {
         };
         let extent = self.extent(group, target);
         let lacks = extent.reason.clone().filter(|_| extent.members == 0);
-        let unheard = || self.unheard(group).map(|node| format!("{node} is still probing its resources"));
+        let unheard = || self.unheard(group, node).map(|node| format!("{node} is still probing its resources"));
         let stale = || self.stale_dependent(target).map(|later| format!("{later} must stop before it starts again"));
         let starting = || self.starting_instance(target).map(|instance| format!("{instance} is still starting"));
         let undefined = || self.undefined_here(group);
