@@ -6,6 +6,7 @@
 //! given it before.
 
 mod glue;
+mod timeouts;
 mod unlisted;
 
 use crate::cancel::Cancel;
@@ -270,7 +271,11 @@ impl Order<'_> {
 
     /// Turns it off and on again. A machine that does not come on is off all the same.
     async fn reboot(&self) -> Result<String, String> {
-        let said = believed("reboot", &self.insist("reboot").await?);
+        let done = tokio::select! {
+            done = self.insist("reboot") => done?,
+            () = self.stays_off() => return Ok("the device reports that the node is off; it has not come on again".to_owned()),
+        };
+        let said = believed("reboot", &done);
         let Err(why) = said else { return said };
         if self.may_look() && self.status().await == Ok(Some(false)) {
             return Ok(format!("the device reports that the node is off; {why}"));
@@ -441,6 +446,7 @@ impl Order<'_> {
         if let Some(machine) = port.clone().or(own).filter(|_| known != Some("none")) {
             options.push((known.unwrap_or("port").to_owned(), machine));
         }
+        options.extend(self.timeout_options());
         options.push(("action".to_owned(), action.to_owned()));
         options
     }

@@ -172,7 +172,8 @@ impl Manual {
         self.has("power_timeout")
     }
 
-    fn has(&self, name: &str) -> bool {
+    /// Returns true if the agent declares a parameter of exactly this name.
+    pub(crate) fn has(&self, name: &str) -> bool {
         self.parameters.iter().any(|known| known.name == name)
     }
 

@@ -428,3 +428,35 @@ async fn a_library_of_cluster_glue_is_run_by_its_loader() {
     let list = "-t baytech -E -l secret\n";
     assert_eq!(content(&site, "told"), format!("{list}-t baytech -E -T reset b secret\n{list}"));
 }
+
+/// The parameters that the library of fence-agents declares for its inner timeouts.
+const TIMEOUTS: &str = "<parameter name='disable_timeout'/><parameter name='power_timeout'><content default='1'/></parameter>\
+    <parameter name='login_timeout'><content default='5'/></parameter>\
+    <parameter name='shell_timeout'><content default='3'/></parameter>";
+
+/// Harm: a device needs 7 s for a login, its agent gives up after 5 s whatever timeout is configured, and nothing fails over.
+#[tokio::test]
+async fn an_agent_may_use_the_whole_timeout_unless_the_operator_limits_it() {
+    let cases = [
+        (TIMEOUTS, &[][..], "disable_timeout=1"),
+        (TIMEOUTS, &[("disable-timeout", "false")], "disable_timeout=false"),
+        (TIMEOUTS, &[("power_timeout", "9")], "power_timeout=9 login_timeout=20 shell_timeout=20"),
+        (TIMEOUTS, &[("login_timeout", "2")], "login_timeout=2 shell_timeout=20"),
+        ("<parameter name='power_timeout'/>", &[], ""),
+    ];
+    for (parameters, params, expected) in cases {
+        let (site, mut device) = device(Way::Agent, "grep timeout | xargs >$SITE/told", params, None);
+        let metadata = format!("<resource-agent><parameters>{parameters}</parameters></resource-agent>");
+        device.manual = Some(Arc::new(hearth_agents::manual::Manual::read(&metadata).unwrap()));
+        run(&device, FenceTask::Reboot, "b", LONG).await.unwrap();
+        assert_eq!(content(&site, "told").trim_end(), expected);
+    }
+}
+
+/// Harm: a node with a burnt power supply is off, but the failover waits for its agent to see it come on again.
+#[tokio::test]
+async fn a_reboot_without_inner_timeouts_is_confirmed_when_the_node_stays_off() {
+    let (_site, device) = agent(TIMEOUTS, POWER, "case $action in reboot) sleep 100;; status) code=2;; esac", &[]);
+    let said = run(&asked(device).await, FenceTask::Reboot, "b", LONG).await.unwrap();
+    assert!(said.contains("the node is off"), "{said}");
+}

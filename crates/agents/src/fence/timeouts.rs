@@ -1,0 +1,48 @@
+//! The inner timeouts of fence-agents. Their defaults of 3 to 20 s would end an agent long before the configured timeout.
+
+use super::{ON_WITHIN, Order, SWITCHES_WITHIN};
+
+/// The parameter that switches all inner timeouts off, including those that the operator has set.
+const DISABLE: &str = "disable_timeout";
+const POWER: &str = "power_timeout";
+const CONNECTION: [&str; 2] = ["login_timeout", "shell_timeout"];
+
+impl Order<'_> {
+    /// Returns the parameters that let the agent use the whole timeout of this command. The operator's own values take precedence.
+    pub(super) fn timeout_options(&self) -> Vec<(String, String)> {
+        let Some(manual) = self.device.manual.as_ref().filter(|manual| manual.has(DISABLE)) else { return Vec::new() };
+        let is_set = |name: &str| self.device.params.iter().any(|(given, _)| manual.spelled(given) == name);
+        if is_set(DISABLE) {
+            Vec::new()
+        } else if is_set(POWER) || CONNECTION.into_iter().any(is_set) {
+            // Not 0, which some agents take literally.
+            let seconds = self.timeout.as_secs().max(1);
+            let is_shorter = |name: &&str| manual.duration_of(name, &[]).is_some_and(|default| default < self.timeout);
+            let raised = CONNECTION.into_iter().filter(|name| !is_set(name)).filter(is_shorter);
+            raised.map(|name| (name.to_owned(), seconds.to_string())).collect()
+        } else {
+            vec![(DISABLE.to_owned(), "1".to_owned())]
+        }
+    }
+
+    /// Returns once a reboot has left the node off for longer than the agent would wait by default, and otherwise never.
+    ///
+    /// Without its timeouts, an agent waits for ever for a broken node to come on, although that node is already fenced.
+    pub(super) async fn stays_off(&self) {
+        let is_disabled = self.may_look() && self.timeout_options().iter().any(|(name, _)| name == DISABLE);
+        let Some(manual) = self.device.manual.as_ref().filter(|_| is_disabled) else {
+            return std::future::pending().await;
+        };
+        let parameter = |name| manual.duration_of(name, &self.device.params);
+        tokio::time::sleep(parameter("delay").unwrap_or_default() + parameter(POWER).unwrap_or(SWITCHES_WITHIN)).await;
+        // One answer may fall between the agent's `off` and its `on`.
+        let mut was_off = false;
+        loop {
+            let is_off = self.status().await == Ok(Some(false));
+            if std::mem::replace(&mut was_off, is_off) && is_off {
+                return;
+            }
+            tokio::time::sleep(ON_WITHIN).await;
+        }
+    }
+}
