@@ -34,7 +34,8 @@ impl Priority {
         let Some(priority) = self.realtime else { return };
         if let Err(error) = sys::realtime(sys::HERE, priority) {
             tracing::warn!(
-                "the heartbeat thread has no real-time priority ({error}): a busy machine may delay heartbeats"
+                "the heartbeat thread has no real-time priority ({error}): a busy machine may delay heartbeats. \
+                 Check that hearthd has CAP_SYS_NICE, and that no systemd unit enables the cpu controller for it"
             );
         }
         // What only a start needs is not locked with the rest.
