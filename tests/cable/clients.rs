@@ -105,7 +105,7 @@ fn a_planned_move_resets_clients_once_the_whole_group_runs() {
         assert_eq!(waiting.count(), 1000, "the service is not running yet");
         std::fs::remove_file(slow).unwrap();
         waiting.await_reset(&bench);
-        await_log(&bench, "b", "resetting 1000 client connections");
+        await_log(&bench, "b", "reset 1000 client connections");
         let closed = wait_until(PATIENCE, Duration::from_millis(10), || {
             waiting.server.retain(|socket| !has_ended(socket));
             waiting.server.is_empty().then_some(())
@@ -164,7 +164,45 @@ fn reset_clients_no_leaves_the_clients_of_one_address_alone() {
     await_list(&bench, 3);
     bench.order("a", &["standby"]);
     waiting.await_reset(&bench);
-    await_log(&bench, "b", "resetting 3 client connections");
+    await_log(&bench, "b", "reset 3 client connections");
     assert_eq!(spared.count(), 5);
     assert!(!spared.server.iter().any(has_ended));
+}
+
+/// Gives the client a firewall that drops what `rule` selects.
+fn filter_at_client(bench: &Bench, rule: &str) {
+    let rules = format!(
+        "add table inet site; add chain inet site input {{ type filter hook input priority 0; }}; \
+                         add rule inet site input {rule} drop"
+    );
+    bench.cluster.lab.client().run(&["nft", &rules]).unwrap();
+}
+
+/// Harm: clients with ufw or firewalld, or behind NAT, hang for hours.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn clients_behind_a_stateful_firewall_are_reset() {
+    for address in [V4, V6] {
+        let (mut bench, ip) = pair(address, "");
+        filter_at_client(&bench, "meta l4proto tcp ct state invalid");
+        let mut waiting = Waiting::connect(&bench, ip, 50);
+        await_list(&bench, 50);
+        bench.cluster.lab.power_off("a").unwrap();
+        waiting.await_reset(&bench);
+        await_log(&bench, "b", "reset 50 client connections");
+    }
+}
+
+/// Harm: the timeline says that clients were reset while they are still waiting.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn clients_that_the_reset_does_not_reach_are_not_counted() {
+    let (bench, ip) = pair(V4, "");
+    let (mut reached, mut shielded) = (Waiting::connect(&bench, ip, 3), Waiting::connect(&bench, ip, 4));
+    filter_at_client(&bench, &format!("tcp sport {}", shielded.clients[0].peer_addr().unwrap().port()));
+    await_list(&bench, 7);
+    bench.order("a", &["standby"]);
+    reached.await_reset(&bench);
+    await_log(&bench, "b", "reset 3 client connections that the previous owner had. 4 did not answer");
+    assert_eq!(shielded.count(), 4);
 }

@@ -4,10 +4,11 @@
 use crate::netlink::{ACK, Builder, Netlink, REQUEST};
 use crate::packet::checksum;
 use crate::rules::octets;
-use nix::sys::socket::{SockProtocol, setsockopt, sockopt};
+use nix::sys::socket::{ControlMessageOwned, MsgFlags, SockProtocol, SockaddrStorage, recvmsg, setsockopt, sockopt};
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 use std::io;
 use std::net::{IpAddr, SocketAddr, SocketAddrV6};
+use std::os::fd::AsRawFd;
 
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 const SOCK_DESTROY: u16 = 21;
@@ -18,6 +19,11 @@ const STATES: u32 = 1 << 1 | 1 << 4 | 1 << 8 | 1 << 9 | 1 << 11;
 const SOCKET_ID: usize = 48;
 /// Packets for a neighbour that does not answer ARP occupy the send buffer for seconds, and must not block the others.
 const SEND_BUFFER: usize = 8 << 20;
+/// Room for the segments that a busy node receives between two reads.
+const RECEIVE_BUFFER: usize = 2 << 20;
+const FLAG_SYN: u8 = 0x02;
+const FLAG_RST: u8 = 0x04;
+const FLAG_ACK: u8 = 0x10;
 
 /// A TCP connection as the node that holds `local` sees it. IPv4-mapped addresses are stored as IPv4.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -124,9 +130,9 @@ pub fn connection_counters() -> Option<[u64; 3]> {
     Some([counter("ActiveOpens")?, counter("PassiveOpens")?, counter("CurrEstab")?])
 }
 
-/// A sender of empty TCP ACKs from one virtual IP.
+/// A sender of segments that make the clients of one virtual IP reveal their sequence numbers.
 ///
-/// A client answers an ACK outside its window with its own sequence numbers (RFC 9293, section 3.10.7.4). A kernel that does not
+/// A client answers an ACK outside its window, and any SYN (RFC 5961, section 4), with an ACK of its own. A kernel that does not
 /// know the connection answers that with a reset which the client accepts. A connection that still exists is not affected.
 pub struct AckSender {
     socket: Socket,
@@ -153,12 +159,16 @@ impl AckSender {
         Ok(sender)
     }
 
-    /// Sends one ACK. Repetitions should differ in `sequence`, in case it happens to lie in the client's window.
+    /// Sends an ACK and a SYN-ACK. Repetitions should differ in `sequence`, in case it happens to lie in the client's window.
+    ///
+    /// Linux's connection tracking, at a client or its NAT gateway, drops the ACK as out of window, but passes a SYN-ACK of the server
+    /// unchecked. The ACK is for connections that the virtual IP has opened, and makes this node's own firewall expect the answer.
     ///
     /// # Errors
-    /// There is no route to the client, or a firewall on this node has dropped the packet.
+    /// There is no route to the client, or a firewall on this node has dropped a packet.
     pub fn send(&self, connection: &Connection, sequence: u32) -> io::Result<()> {
-        self.socket.send_to(&ack(connection, sequence), &self.address(connection.remote)).map(drop)
+        let send = |flags| self.socket.send_to(&packet(connection, sequence, flags), &self.address(connection.remote));
+        send(FLAG_ACK).and(send(FLAG_SYN | FLAG_ACK)).map(drop)
     }
 
     fn address(&self, ip: IpAddr) -> SockAddr {
@@ -169,15 +179,68 @@ impl AckSender {
     }
 }
 
-/// Builds the packet. The kernel fills in the checksum and the identification of an IPv4 header.
-fn ack(connection: &Connection, sequence: u32) -> Vec<u8> {
+/// A receiver of the answers to an [`AckSender`]. It gets a copy of every TCP segment of one address family that passes this
+/// node's firewall, so it should be open only briefly.
+pub struct AnswerReceiver(Socket);
+
+impl AnswerReceiver {
+    /// Opens a raw socket for IPv4 or IPv6.
+    ///
+    /// # Errors
+    /// The process lacks `CAP_NET_RAW`.
+    pub fn open(is_ipv4: bool) -> io::Result<AnswerReceiver> {
+        let socket = Socket::new(if is_ipv4 { Domain::IPV4 } else { Domain::IPV6 }, Type::RAW, Some(Protocol::TCP))?;
+        socket.set_nonblocking(true)?;
+        // With the default size, a busy node only confirms fewer resets.
+        let _ = setsockopt(&socket, sockopt::RcvBufForce, &RECEIVE_BUFFER);
+        if !is_ipv4 {
+            setsockopt(&socket, sockopt::Ipv6RecvPacketInfo, &true)?;
+        }
+        Ok(AnswerReceiver(socket))
+    }
+
+    /// Reads up to `limit` waiting segments, and calls `found` for each one that the kernel answers with a reset if it does not know
+    /// the connection. Never blocks.
+    pub fn receive(&self, limit: usize, mut found: impl FnMut(Connection)) {
+        let (mut bytes, mut control) = ([0; 80], nix::cmsg_space!(libc::in6_pktinfo));
+        for _ in 0..limit {
+            let mut parts = [io::IoSliceMut::new(&mut bytes)];
+            let received =
+                recvmsg::<SockaddrStorage>(self.0.as_raw_fd(), &mut parts, Some(&mut control), MsgFlags::empty());
+            let Ok(message) = received else { return };
+            let local = message.cmsgs().into_iter().flatten().find_map(|it| match it {
+                ControlMessageOwned::Ipv6PacketInfo(info) => Some(IpAddr::from(info.ipi6_addr.s6_addr)),
+                _ => None,
+            });
+            let remote = message.address.and_then(|it| Some(IpAddr::from(it.as_sockaddr_in6()?.ip())));
+            let length = message.bytes;
+            parse_answer(&bytes[..length], local.zip(remote)).into_iter().for_each(&mut found);
+        }
+    }
+}
+
+/// Returns the connection of an ACK. An IPv6 segment comes with its local and remote address, and an IPv4 segment with its header.
+fn parse_answer(bytes: &[u8], ipv6: Option<(IpAddr, IpAddr)>) -> Option<Connection> {
+    let ipv4 = |at: usize| Some(IpAddr::from(*bytes.get(at..)?.first_chunk::<4>()?));
+    let ((local, remote), header) = match ipv6 {
+        Some(addresses) => (addresses, 0),
+        None => ((ipv4(16)?, ipv4(12)?), usize::from(bytes.first()? & 15) * 4),
+    };
+    let segment: &[u8; 14] = bytes.get(header..)?.first_chunk()?;
+    let port = |at: usize| u16::from_be_bytes([segment[at], segment[at + 1]]);
+    let is_ack = segment[13] & (FLAG_SYN | FLAG_RST | FLAG_ACK) == FLAG_ACK;
+    is_ack.then(|| Connection { local, local_port: port(2), remote, remote_port: port(0) })
+}
+
+/// Builds an empty segment. The kernel fills in the checksum and the identification of an IPv4 header.
+fn packet(connection: &Connection, sequence: u32, flags: u8) -> Vec<u8> {
     const TCP: u8 = libc::IPPROTO_TCP as u8;
     const LENGTH: u8 = 20;
     const HOPS: u8 = 64;
     let addresses = [octets(connection.local), octets(connection.remote)].concat();
     let ports = [connection.local_port.to_be_bytes(), connection.remote_port.to_be_bytes()].concat();
-    // Five words of header, the ACK flag, a window of 1024, the checksum and the urgent pointer.
-    let rest = [0x50, 0x10, 4, 0, 0, 0, 0, 0];
+    // Five words of header, the flags, a window of 1024, the checksum and the urgent pointer.
+    let rest = [0x50, flags, 4, 0, 0, 0, 0, 0];
     let mut segment = [&ports[..], &sequence.to_be_bytes(), &sequence.to_be_bytes(), &rest].concat();
     // The pseudo-headers of both families have the same sum as this one.
     let sum = checksum(&[&addresses[..], &[0, TCP, 0, LENGTH], &segment].concat());

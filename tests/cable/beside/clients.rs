@@ -78,7 +78,12 @@ fn many_connections_delay_no_failover() {
         bench.served_by("b", from);
         let gap = bench.sample(from, bench.watch(ms(100))).gap;
         assert!(waiting.all_reset(PATIENCE * 6).is_some());
-        await_log(&bench, "b", &format!("resetting {} client connections", count + 10));
+        // The crowd's clients have closed their sockets, so not all of them answer.
+        await_log(&bench, "b", "client connections that the previous owner had");
+        let log = bench.cluster.log("b", usize::MAX);
+        let (_, report) = log.split_once(": reset ").unwrap();
+        let numbers = report.lines().next().unwrap().split(' ').filter_map(|word| word.parse::<usize>().ok());
+        assert_eq!(numbers.sum::<usize>(), count + 10, "{report}");
         gap as f64
     });
     record_guard("failover with 100,000 connections, in percent of that with none", 100.0 * gaps[1] / gaps[0], 120.0);

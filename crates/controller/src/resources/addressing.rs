@@ -80,12 +80,15 @@ pub enum ProviderState {
 /// A report of the driver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AddressReport {
-    /// The clients of a previous owner were sent an ACK.
+    /// The clients of a previous owner were sent segments that lead to a reset.
     ClientsReset {
         /// The virtual IP.
         resource: ResourceId,
-        /// The number of connections.
+        /// The number of connections whose clients answered, and were therefore reset.
         count: usize,
+        /// The number of connections whose clients did not answer.
+        #[serde(default)]
+        unanswered: usize,
     },
     /// The state of a provider has changed.
     Provider {
@@ -237,9 +240,15 @@ impl Resources {
         report: AddressReport,
     ) {
         let (name, change) = match report {
-            AddressReport::ClientsReset { resource, count } => {
+            AddressReport::ClientsReset { resource, count, unanswered } => {
                 let what = if count == 1 { "connection" } else { "connections" };
-                let text = format!("{resource}: resetting {count} client {what} that the previous owner had.");
+                let mut text = format!("{resource}: reset {count} client {what} that the previous owner had.");
+                if unanswered > 0 {
+                    text += &format!(
+                        " {unanswered} did not answer: these had already ended, or their clients are still waiting behind \
+                         a firewall."
+                    );
+                }
                 fx.events.note(now, Severity::Info, "clients-reset", resource, text);
                 return;
             }

@@ -4,7 +4,7 @@ use super::datagram::Entry;
 use super::{AddressMap, CONNECTIONS_MAX};
 use crate::messages::Post;
 use hearth_controller::{AddressReport, AddressRole, Input};
-use hearth_net::tcp::{AckSender, Connection};
+use hearth_net::tcp::{AckSender, AnswerReceiver, Connection};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
@@ -20,9 +20,12 @@ const ROUNDS: [Duration; 5] = [
 ];
 /// How long the connections are kept after the last round, in case a provider moves the address only then.
 const KEPT_FOR: Duration = Duration::from_secs(600);
-/// At most 20,000 ACKs a second, so that the clients do not all reconnect at the same moment.
+/// At most 20,000 connections a second, so that the clients do not all reconnect at the same moment.
 const BATCH: usize = 100;
 const BATCH_PAUSE: Duration = Duration::from_millis(5);
+/// How long answers are read after a batch, and the most segments that are read in each pause.
+const LISTEN_FOR: Duration = Duration::from_secs(1);
+const READ_MAX: usize = 2000;
 /// A connection is forgotten if the owner has sent other ones, but not this one, for three times the longest refresh period.
 const EXPIRES_AFTER: Duration = Duration::from_secs(200);
 const EXPIRE_EVERY: Duration = Duration::from_secs(10);
@@ -35,14 +38,28 @@ struct Reset {
     /// The index of the next round.
     round: usize,
     round_at: Instant,
-    /// The number of connections that the timeline has been told about.
-    reported: usize,
+    /// The connections whose clients have not answered.
+    unanswered: BTreeSet<Connection>,
+    /// The numbers of connections, and of answers, that the timeline has been told about.
+    reported: (usize, usize),
 }
 
 impl Reset {
     fn restart(&mut self, now: Instant) {
         self.round_at = if self.round == 0 { self.round_at } else { now + ROUNDS[0] };
         self.round = 0;
+    }
+
+    /// Returns the numbers of newly answered and of unanswered connections, once every client has answered or no more will.
+    fn take_result(&mut self, is_listening: bool) -> Option<(usize, usize)> {
+        let totals = (self.connections.len(), self.connections.len() - self.unanswered.len());
+        let is_over = self.round >= ROUNDS.len() && self.queue.is_empty() && !is_listening;
+        // The first round may begin before the last list has arrived.
+        let is_complete = self.round > 1 && self.unanswered.is_empty();
+        if totals == self.reported || !(is_over || is_complete) {
+            return None;
+        }
+        Some((totals.1 - std::mem::replace(&mut self.reported, totals).1, self.unanswered.len()))
     }
 }
 
@@ -53,6 +70,8 @@ pub(super) struct Incoming {
     resets: BTreeMap<IpAddr, Reset>,
     expire_at: Option<Instant>,
     batch_at: Option<Instant>,
+    /// The open receivers, by whether they are for IPv4, each with the time at which it is closed.
+    receivers: BTreeMap<bool, (AnswerReceiver, Instant)>,
     /// The number of stored connections that was last logged.
     logged: usize,
 }
@@ -111,9 +130,11 @@ impl Incoming {
             queue: VecDeque::new(),
             round: 0,
             round_at: now + ROUNDS[0],
-            reported: 0,
+            unanswered: BTreeSet::new(),
+            reported: (0, 0),
         });
         let is_new = reset.connections.insert(connection);
+        reset.unanswered.extend(is_new.then_some(connection));
         if is_new && reset.round > 0 {
             reset.queue.push_back(connection);
             (reset.round, reset.round_at) = (1, reset.round_at.min(now + ROUNDS[1]));
@@ -123,21 +144,36 @@ impl Incoming {
 
     pub(super) fn next_deadline(&self) -> Option<Instant> {
         let due = |reset: &Reset| if reset.queue.is_empty() { Some(reset.round_at) } else { self.batch_at };
-        self.resets.values().filter_map(due).min()
+        let read_at = self.batch_at.filter(|_| !self.receivers.is_empty());
+        self.resets.values().filter_map(due).chain(read_at).min()
+    }
+
+    /// Reads the clients' answers, and reports the resets that have ended. Only a connection that was answered counts as reset.
+    pub(super) fn count_answers(&mut self, addresses: &AddressMap, post: &Post, now: Instant) {
+        for (receiver, _) in self.receivers.values() {
+            receiver.receive(READ_MAX, |connection| {
+                if let Some(reset) = self.resets.get_mut(&connection.local) {
+                    reset.unanswered.remove(&connection);
+                }
+            });
+        }
+        let is_waiting = self.resets.values().any(|reset| !reset.unanswered.is_empty());
+        self.receivers.retain(|_, (_, close_at)| is_waiting && now < *close_at);
+        for (ip, reset) in &mut self.resets {
+            if let Some((count, unanswered)) = reset.take_result(self.receivers.contains_key(&ip.is_ipv4())) {
+                let resource = addresses[ip].id.clone();
+                post.input(Input::Address(AddressReport::ClientsReset { resource, count, unanswered }));
+            }
+        }
     }
 
     /// Begins the rounds that are due, and sends one batch.
-    pub(super) fn send_acks(&mut self, addresses: &AddressMap, post: &Post, now: Instant) {
+    pub(super) fn send_acks(&mut self, addresses: &AddressMap, now: Instant) {
         self.resets.retain(|_, reset| reset.round < ROUNDS.len() || now < reset.round_at);
-        for (ip, reset) in self.resets.iter_mut().filter(|(_, it)| it.queue.is_empty() && now >= it.round_at) {
+        for reset in self.resets.values_mut().filter(|it| it.queue.is_empty() && now >= it.round_at) {
             reset.queue = reset.connections.iter().copied().collect();
             reset.round += 1;
             reset.round_at = now + ROUNDS.get(reset.round).copied().unwrap_or(KEPT_FOR);
-            // The first round may begin before the last list has arrived.
-            if reset.round > 1 && reset.connections.len() > reset.reported {
-                let count = reset.connections.len() - std::mem::replace(&mut reset.reported, reset.connections.len());
-                post.input(Input::Address(AddressReport::ClientsReset { resource: addresses[ip].id.clone(), count }));
-            }
         }
         if self.batch_at.is_some_and(|at| now < at) {
             return;
@@ -152,6 +188,12 @@ impl Incoming {
             }
             let (count, sequence) = (budget.min(reset.queue.len()), (reset.round as u32) << 29);
             budget -= count;
+            if !reset.unanswered.is_empty() {
+                // Without a receiver, the connections are reported as unconfirmed.
+                let open = self.receivers.remove(&ip.is_ipv4()).map(|(receiver, _)| receiver);
+                let receiver = open.or_else(|| AnswerReceiver::open(ip.is_ipv4()).ok());
+                self.receivers.extend(receiver.map(|receiver| (ip.is_ipv4(), (receiver, now + LISTEN_FOR))));
+            }
             match AckSender::open(*ip, addresses[ip].interface.as_deref()) {
                 // One client without a route must not hold up the others, and the next round tries again.
                 Ok(sender) => reset.queue.drain(..count).for_each(|it| drop(sender.send(&it, sequence))),

@@ -141,7 +141,8 @@ fn work(socket: &UnixDatagram, commands: &mpsc::Receiver<Command>, post: &Post) 
         if let Some(entries) = datagram::decode(&buffer[..length]) {
             incoming.receive(&entries, &addresses, now);
         }
-        incoming.send_acks(&addresses, post, now);
+        incoming.send_acks(&addresses, now);
+        incoming.count_answers(&addresses, post, now);
         if let Some(bytes) = outgoing.next_datagram(&addresses, pause) {
             // The refresh repeats whatever is lost here.
             let _ = socket.send(&bytes);
