@@ -6,7 +6,7 @@
 mod options;
 
 use clap::Parser;
-use hearth_runtime::{Folders, configuration, hurry, run, supervise, wait_for_names};
+use hearth_runtime::{Folders, configuration, hurry, print_error, run, supervise, wait_for_names};
 use options::Options;
 use std::process::{Command, ExitCode};
 use std::time::Instant;
@@ -63,11 +63,11 @@ fn daemon(options: Options) -> ExitCode {
                 .into();
         }
         Ok(Some((config, notes))) => {
-            eprint!("{notes}");
+            print_error(&notes);
             config
         }
         Err(error) => {
-            eprint!("{error}");
+            print_error(&error.to_string());
             return supervise::CONFIGURATION.into();
         }
     };
@@ -83,6 +83,6 @@ fn daemon(options: Options) -> ExitCode {
 }
 
 fn trouble(text: &str) -> ExitCode {
-    eprintln!("hearthd: {text}");
+    print_error(&format!("hearthd: {text}\n"));
     supervise::FAILED.into()
 }

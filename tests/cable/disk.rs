@@ -1,7 +1,7 @@
 //! A disk that is not what it was: an older copy that is put back, and damage (R-LEDGER-3).
 
-use crate::bench::{ADDRESS_LINE, Bench, DEADTIME, NONE, PATIENCE, UDP, ms, row};
-use hearth_lab::{Files, now, wait_until};
+use crate::bench::{Bench, DEADTIME, NONE, PATIENCE, UDP, ms, row};
+use hearth_lab::{now, wait_until};
 use std::fs;
 use std::io::Write;
 use std::path::PathBuf;
@@ -117,29 +117,4 @@ fn standby_node_with_a_damaged_state() {
         assert!(bench.cluster.log("b", 100).contains("is damaged"), "{}", bench.cluster.log("b", 100));
         (bench, sample)
     });
-}
-
-/// Harm: the standby's disk runs full, nothing can be decided any more, and when there is room again somebody has to know that
-/// a daemon must be restarted.
-#[test]
-#[ignore = "needs root: ./run test"]
-fn r_ledger_3_standby_node_whose_disk_runs_full() {
-    let mut files = Files { haresources: ADDRESS_LINE.into(), ..Files::default() };
-    files.ha_cf.push_str("record off\n");
-    let bench = Bench::cold(files, UDP);
-    let on_b = |words: &str| bench.cluster.lab.machine("b").unwrap().run(&["sh", "-c", words]).unwrap();
-    on_b("mount -t tmpfs -o size=1m tmpfs /mnt/state");
-    let bench = bench.warm();
-    let on_b = |words: &str| bench.cluster.lab.machine("b").unwrap().run(&["sh", "-c", words]).unwrap();
-    on_b("cat /dev/zero > /mnt/state/fill 2>/dev/null || true");
-    // The last page of the log may still have room, so decisions are made until one does not fit.
-    bench.wait("b", "it cannot write its state", |status| {
-        let is_full = status.summary.contains("cannot write its state");
-        if !is_full {
-            drop(bench.cluster.hearth("a", &["resource", "restart", "10.77.0.50/24/eth0", "--timeout", "2"]));
-        }
-        is_full
-    });
-    on_b("rm /mnt/state/fill");
-    bench.settled("a");
 }

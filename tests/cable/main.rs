@@ -29,6 +29,7 @@ mod fence;
 mod figures;
 mod flood;
 mod freeze;
+mod full_disk;
 mod groups;
 mod growth;
 mod history;

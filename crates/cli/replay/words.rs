@@ -76,6 +76,8 @@ pub(crate) fn input(input: &Input) -> String {
         Input::SelfFenceSeen(Ok(())) => "this node can reset itself".to_owned(),
         Input::SelfFenceSeen(Err(trouble)) => format!("this node cannot reset itself: {trouble}"),
         Input::Persisted { ticket } => format!("write {ticket} is durable"),
+        Input::DiskHung(true) => "the test of the state disk is hanging".to_owned(),
+        Input::DiskHung(false) => "the test of the state disk has ended".to_owned(),
         Input::PersistFailed { ticket, error } => format!("write {ticket} failed: {error}"),
         Input::Request { request, by, .. } => format!("request from {by}: {request:?}"),
         Input::PeerAddress { node, address } => format!("{node} has the address {address}"),

@@ -164,7 +164,7 @@ pub enum Input {
     },
     /// Writing failed; the voter stops, the heartbeats do not (R-LEDGER-3).
     PersistFailed {
-        /// Ticket of [`Output::Persist`].
+        /// Ticket of [`Output::Persist`], or 0 for the driver's regular test of the disk.
         ticket: u64,
         /// Why.
         error: String,
@@ -282,6 +282,8 @@ pub enum Input {
     },
     /// A result of the driver's work on [`crate::Controller::address_duties`].
     Address(crate::AddressReport),
+    /// The driver's regular test of the state disk is overdue (true), or has ended after all (false).
+    DiskHung(bool),
 }
 
 /// Carrier of an interface.

@@ -8,7 +8,7 @@ use crate::history::History;
 use crate::log::Log;
 use crate::main_thread::Main;
 use crate::media::Media;
-use crate::messages::{News, Persist, Post, mailbox};
+use crate::messages::mailbox;
 use crate::orders::Orders;
 use crate::peers::PeerAddresses;
 use crate::priority::Priority;
@@ -29,7 +29,7 @@ use hearth_net::AddressAgent;
 use hearth_types::{Incarnation, NodeIdentity};
 use std::fs::File;
 use std::io::{self, Read};
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 
 /// Runs until an orderly end, and returns its reason. The status reports `version` and `commit`. `adopt` is [`Start::adopt`].
 ///
@@ -94,7 +94,7 @@ pub fn run(
     let (orders, ordered) = tokio::sync::mpsc::unbounded_channel();
     let realtime = config.cluster.realtime.then_some(config.cluster.rtprio);
     urgent::here(realtime);
-    let persists = store(storage, post.clone(), realtime).map_err(machine("cannot start a thread"))?;
+    let persists = crate::storage::start(storage, post.clone(), realtime).map_err(machine("cannot start a thread"))?;
     let shared = (ListInbox::new().map_err(machine("cannot create a channel between threads"))?, LeaseEnd::default());
     let core = Core {
         controller,
@@ -150,20 +150,4 @@ fn random() -> io::Result<[u64; 3]> {
         *number = chunk.iter().fold(0, |value, byte| value << 8 | u64::from(*byte));
     }
     Ok(numbers)
-}
-
-fn store(mut storage: Storage, post: Post, realtime: Option<u8>) -> io::Result<mpsc::Sender<Persist>> {
-    let (sender, receiver) = mpsc::channel::<Persist>();
-    std::thread::Builder::new().name("storage".into()).stack_size(STACK).spawn(move || {
-        urgent::here(realtime);
-        // Converts the files now if they have the wrong form. The next write reports an error.
-        let _ = storage.persist(None, &[]);
-        while let Ok(first) = receiver.recv() {
-            // All that waits is one write: a slow disk costs its time once, not once for each.
-            let (tickets, all) = Persist::together(first, receiver.try_iter());
-            let result = storage.persist(all.state.as_deref(), &all.log);
-            tickets.into_iter().for_each(|ticket| post.send(News::Persisted(ticket, result.clone())));
-        }
-    })?;
-    Ok(sender)
 }

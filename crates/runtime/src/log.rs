@@ -20,6 +20,11 @@ use tracing_subscriber::util::SubscriberInitExt;
 const BURST: u32 = 200;
 const SECOND: Duration = Duration::from_secs(1);
 
+/// Writes to standard error. Unlike `eprint!`, it does not panic if that is a file on a full disk.
+pub fn print_error(text: &str) {
+    let _ = io::stderr().write_all(text.as_bytes());
+}
+
 /// A file that lines go to, which may be another one from one line to the next.
 #[derive(Clone, Default)]
 struct Slot(Arc<Mutex<Option<File>>>);

@@ -41,7 +41,9 @@ pub fn wait_for_names(folders: &Folders, node: Option<&str>) -> Result<Option<(C
         if reported.as_ref() != Some(&names) {
             // The main thread unblocks them when it has installed its handlers.
             signals.thread_block().map_err(|error| failed(error.into()))?;
-            eprintln!("hearthd: {names}. This node will join the cluster when every name in ha.cf resolves");
+            crate::print_error(&format!(
+                "hearthd: {names}. This node will join the cluster when every name in ha.cf resolves\n"
+            ));
             notify(&[NotifyState::Ready, NotifyState::Status(&format!("Waiting: {names}"))]);
             reported = Some(names);
         }

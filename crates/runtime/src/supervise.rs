@@ -3,7 +3,7 @@
 //! The child is no slave of it: killing the supervisor leaves the daemon, and the service, running. And how a daemon ends
 //! under somebody else, who starts it again at once and without end.
 
-use crate::DaemonError;
+use crate::{DaemonError, print_error};
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
@@ -36,12 +36,12 @@ const ALONE: Duration = Duration::from_secs(1);
 pub fn end(began: Instant, supervised: bool, ended: Result<String, DaemonError>) -> u8 {
     let error = match ended {
         Ok(reason) => {
-            eprintln!("hearthd: stopped: {reason}");
+            print_error(&format!("hearthd: stopped: {reason}\n"));
             return DONE;
         }
         Err(error) => error,
     };
-    eprintln!("hearthd: {error}");
+    print_error(&format!("hearthd: {error}\n"));
     match error {
         DaemonError::Complaints(_) | DaemonError::Configuration(_) => return CONFIGURATION,
         DaemonError::State { .. } => return STATE,
@@ -79,7 +79,7 @@ pub fn supervise(mut command: impl FnMut() -> Command) -> io::Result<u8> {
         }
         false_starts = if began.elapsed() >= SOUND { 0 } else { false_starts + 1 };
         let said = code.map_or_else(|| "was killed".to_owned(), |code| format!("exited with code {code}"));
-        eprintln!("hearthd {said} after {:?}; restarting it", began.elapsed());
+        print_error(&format!("hearthd {said} after {:?}; restarting it\n", began.elapsed()));
         if false_starts > AT_ONCE {
             let pause = (PAUSE * (1 << (false_starts - AT_ONCE - 1).min(8))).min(LONGEST);
             if paused(&signals, pause)? {

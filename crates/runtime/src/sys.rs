@@ -59,6 +59,21 @@ pub(crate) fn exclusive(terminal: &std::fs::File) -> io::Result<()> {
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
+/// Returns the attributes of a file, as `lsattr` does.
+pub(crate) fn file_attributes(file: &std::fs::File) -> io::Result<i32> {
+    let mut flags: libc::c_int = 0;
+    // SAFETY: the kernel writes one integer, which lives through the call; the descriptor is open.
+    let result = unsafe { libc::ioctl(file.as_raw_fd(), libc::FS_IOC_GETFLAGS, &mut flags) };
+    if result == 0 { Ok(flags) } else { Err(io::Error::last_os_error()) }
+}
+
+/// Sets the attributes of a file, as `chattr` does.
+pub(crate) fn set_file_attributes(file: &std::fs::File, flags: i32) -> io::Result<()> {
+    // SAFETY: the kernel reads one integer, which lives through the call; the descriptor is open.
+    let result = unsafe { libc::ioctl(file.as_raw_fd(), libc::FS_IOC_SETFLAGS, &flags) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
 /// The next of these blocked signals; none if there is none within `span`.
 pub(crate) fn signal_within(
     signals: &nix::sys::signal::SigSet,

@@ -79,7 +79,7 @@ fn random<const N: usize>() -> io::Result<[u8; N]> {
 }
 
 /// The key in a state folder, made if there is none yet.
-fn key(folder: &Path) -> io::Result<Vec<u8>> {
+pub(crate) fn key(folder: &Path) -> io::Result<Vec<u8>> {
     let path = folder.join(KEY);
     match std::fs::read(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}

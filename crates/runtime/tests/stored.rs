@@ -60,3 +60,16 @@ fn overrides_and_limits_of_protocol_version_6_are_opened() {
     assert!(record.overrides.standby.contains_key(&hearth_types::NodeName::new("h2")));
     assert!(record.overrides.disabled.contains_key("backup") && record.is_excluded(&"backup".into()));
 }
+
+/// Harm: a later release takes the padding of a reused file, or lines that were written together, for damage.
+#[test]
+fn reused_files_are_opened() {
+    let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/stored/padded");
+    let folder = tempfile::tempdir().unwrap();
+    for name in ["state", "log"] {
+        std::fs::copy(stored.join(name), folder.path().join(name)).unwrap();
+    }
+    let (_storage, found) = Storage::open(folder.path()).unwrap();
+    assert_eq!((found.damage, found.torn, found.log.len()), (None, false, 31));
+    assert!(found.state.is_some_and(|state| state.starts_with('{') && state.ends_with('}')));
+}

@@ -29,6 +29,9 @@ pub(crate) struct Writes {
     /// It was the one by which this node goes on alone, and by now something shows that the other one lives.
     #[serde(default)]
     contradicted: bool,
+    /// The driver's test of the disk is overdue, so the next write would hang too.
+    #[serde(default)]
+    is_hung: bool,
 }
 
 impl Cluster {
@@ -107,6 +110,11 @@ impl Cluster {
         self.ticket
     }
 
+    /// Records whether the driver's test of the disk is overdue. That counts as a slow write, but holds back no output.
+    pub(crate) fn set_disk_hung(&mut self, is_hung: bool) {
+        self.writes.is_hung = is_hung;
+    }
+
     /// Stops the ledger after a failed write. Returns true for the first failure.
     pub(crate) fn fail_storage(&mut self, error: String) -> bool {
         self.ledger.stop();
@@ -125,7 +133,8 @@ impl Cluster {
             self.writes.contradicted |= self.writes.was_slow && epoch_began_at >= since;
         }
         self.heed_contradiction(fx, now);
-        let late = self.writes.under_way.front().is_some_and(|(_, since)| now.since(*since) >= patience);
+        let is_overdue = self.writes.under_way.front().is_some_and(|(_, since)| now.since(*since) >= patience);
+        let late = is_overdue || self.writes.is_hung;
         if late == self.writes.slow || self.disk_failed.is_some() {
             return;
         }
@@ -133,11 +142,11 @@ impl Cluster {
         // Who has to decide instead, and who is to get nothing, should know it at once.
         fx.beat_now = true;
         let (name, severity, text) = if late {
-            let text = format!(
-                "A write to the state disk has been pending for {} ms. Until it completes, this node cannot start \
-                 resources or make decisions.",
-                patience.as_millis()
-            );
+            let problem = match is_overdue {
+                true => format!("A write to the state disk has been pending for {} ms", patience.as_millis()),
+                false => "A test write to the state disk is hanging".to_owned(),
+            };
+            let text = format!("{problem}. Until it completes, this node cannot start resources or make decisions.");
             (DISK_SLOW, Severity::Warning, text)
         } else {
             (DISK_WELL, Severity::Info, "The state disk is completing writes again.".to_owned())

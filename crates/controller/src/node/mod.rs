@@ -209,6 +209,7 @@ impl Node {
                 self.lease.disk_claim_mut().take_tiebreaker(&self.cluster, &mut self.fx, now, seen)
             }
             Input::Persisted { ticket } => self.cluster.take_persisted(&mut self.fx, ticket),
+            Input::DiskHung(is_hung) => self.cluster.set_disk_hung(is_hung),
             Input::PersistFailed { error, .. } => {
                 self.agreement.take_disk_failure(&mut self.cluster, &mut self.fx, now, error)
             }

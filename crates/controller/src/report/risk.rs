@@ -153,9 +153,9 @@ fn standby_remedy(record: &Record, group: &GroupSpec, node: &NodeName) -> Option
     if record.overrides.standby.contains_key(node) {
         return Some(format!("Run `hearth node online {node}` to bring it back."));
     }
-    // A node whose disk was already full when hearthd started cannot report that.
+    // A node that has rejoined with a failed disk cannot report that.
     if record.is_admitted(node) && record.nodes.get(node).is_some_and(|known| !known.probed) {
-        return Some(format!("If this lasts, run `hearth status` on {node}: its state disk may be full."));
+        return Some(format!("If this lasts, run `hearth status` on {node}: its state disk may be full or failing."));
     }
     let failed = |action| group.resources.iter().find(|it| record.failure_count(&it.id, node, action) > 0);
     if let Some(resource) = failed(OpAction::Start).or_else(|| failed(OpAction::Monitor)) {

@@ -62,6 +62,7 @@ fn place(input: &Input) -> usize {
         Input::CheckResult { .. } => 43,
         Input::HookFailed { .. } => 44,
         Input::Address(_) => 45,
+        Input::DiskHung(_) => 46,
     }
 }
 
@@ -183,7 +184,7 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
 }
 
 /// The inputs of `hearth apply`, checks and hooks, which follow those of [`kinds`].
-fn apply_kinds(reason: String, number: u64, payload: Vec<u8>) -> [Input; 6] {
+fn apply_kinds(reason: String, number: u64, payload: Vec<u8>) -> [Input; 7] {
     let config = hearth_config::Config { keys: Default::default(), ..crate::pair::config("a", "200ms") };
     [
         Input::Installed { config: Box::new(config), precedence: hearth_controller::Precedence::Over(number) },
@@ -195,6 +196,7 @@ fn apply_kinds(reason: String, number: u64, payload: Vec<u8>) -> [Input; 6] {
             state: hearth_controller::ProviderState::Unknown(reason.clone()),
         }),
         Input::HookFailed { program: "/x".into(), text: reason },
+        Input::DiskHung(number.is_multiple_of(2)),
     ]
 }
 

@@ -73,9 +73,9 @@ impl Askers {
 
     /// Watches the groups for as long as the daemon runs, and writes down in its state folder how much of the time they were
     /// served. It asks only after an event: a watcher would keep a node at rest from its rest.
-    pub(crate) async fn watch_availability(self, post: Post, folder: PathBuf) {
+    pub(crate) async fn watch_availability(self, post: Post, folder: PathBuf, run: PathBuf) {
         *self.served.lock().unwrap_or_else(PoisonError::into_inner) = Availability::open(&folder);
-        self.state_disk.directory.get_or_init(|| folder.clone());
+        self.state_disk.directories.get_or_init(|| [folder.clone(), run]);
         let mut is_unreachable = false;
         loop {
             let limit = if is_unreachable { UNREACHABLE_EVERY } else { REST };

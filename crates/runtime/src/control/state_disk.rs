@@ -1,57 +1,65 @@
-//! Warns of a full state disk before the next write fails. An idle cluster may write nothing for weeks.
+//! Warns of a full state disk or run directory. The daemon has reserved its own space, but services may need some to start.
 
 use hearth_control::Status;
 use nix::sys::statvfs::statvfs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// The free space below which the disk counts as full, in bytes.
-const MIN_FREE: u64 = 64 << 10;
+/// The free space below which a file system counts as full, in bytes, unless that is more than a sixteenth of its size. Some file
+/// systems refuse writes before they report no free space.
+const MIN_FREE: u64 = 2 << 20;
 /// How long a status waits for the measurement. After that it uses the previous one.
 const TIMEOUT: Duration = Duration::from_millis(100);
+const NAMES: [&str; 2] = ["state disk", "run directory"];
 
-/// The file system of the state directory.
+/// The file systems of the daemon's directories.
 #[derive(Debug, Default)]
 pub(super) struct StateDisk {
-    pub(super) directory: OnceLock<PathBuf>,
-    is_full: AtomicBool,
+    /// The state directory and the run directory.
+    pub(super) directories: OnceLock<[PathBuf; 2]>,
+    is_full: [AtomicBool; 2],
     /// True while a measurement is running, so that a file system that hangs blocks only one thread.
     is_measuring: AtomicBool,
+}
+
+fn is_full(directory: &Path) -> bool {
+    statvfs(directory).is_ok_and(|space| {
+        // File systems without a limit report a size of zero. The free blocks of ext4 include some that nobody can use.
+        let bytes = |blocks: u64| blocks.saturating_mul(space.fragment_size());
+        let has_no_blocks = bytes(space.blocks_available()) < MIN_FREE.min(bytes(space.blocks()) / 16);
+        has_no_blocks || (space.files() > 0 && space.files_free() == 0)
+    })
 }
 
 impl StateDisk {
     /// Measures the free space.
     pub(super) async fn measure(self: &Arc<StateDisk>) {
-        let Some(directory) = self.directory.get().cloned() else { return };
+        let Some(directories) = self.directories.get().cloned() else { return };
         if self.is_measuring.swap(true, Ordering::AcqRel) {
             return;
         }
         let disk = Arc::clone(self);
         let measurement = tokio::task::spawn_blocking(move || {
-            let is_full = statvfs(&directory).is_ok_and(|space| {
-                // File systems without a limit report a size of zero.
-                let free = u128::from(space.blocks_free()) * u128::from(space.fragment_size());
-                (space.blocks() > 0 && free < MIN_FREE.into()) || (space.files() > 0 && space.files_free() == 0)
-            });
-            disk.is_full.store(is_full, Ordering::Release);
+            for (flag, directory) in disk.is_full.iter().zip(&directories) {
+                flag.store(is_full(directory), Ordering::Release);
+            }
             disk.is_measuring.store(false, Ordering::Release);
         });
         let _ = tokio::time::timeout(TIMEOUT, measurement).await;
     }
 
-    /// Adds a warning to the summary if the disk is full. Once a write has failed, the controller reports that instead.
+    /// Adds a warning to the summary if a file system is full. Once the state cannot be written, the controller reports that instead.
     pub(super) fn add_warning(&self, status: &mut Status) {
         let has_failed = status.nodes.iter().any(|node| node.local && node.cannot_write);
-        let Some(directory) = self.directory.get().filter(|_| self.is_full.load(Ordering::Acquire) && !has_failed)
-        else {
-            return;
-        };
+        let full = self.is_full.iter().position(|flag| flag.load(Ordering::Acquire)).filter(|_| !has_failed);
+        let Some((index, directories)) = full.zip(self.directories.get()) else { return };
         status.summary += &format!(
-            " The state disk of {} is full, so that node may be unable to take over. Free space in {}.",
+            " The {} of {} is full. Failover still works, but services that write there may not start. Free space in {}.",
+            NAMES[index],
             status.local,
-            directory.display()
+            directories[index].display()
         );
         if status.health == "ok" {
             "degraded".clone_into(&mut status.health);

@@ -64,11 +64,7 @@ impl Loop {
             Output::RenewLifetime { resources, lifetime, not_after } => {
                 self.core.gate.renew(resources, lifetime, not_after);
             }
-            Output::VolatileLease { until } => {
-                if let Err(error) = self.core.lease.write(until) {
-                    tracing::warn!("cannot save the lease for the next hearthd: {error}");
-                }
-            }
+            Output::VolatileLease { until } => self.core.lease.write(until),
             Output::GateShut { resources } => self.core.gate.shut(&resources),
             Output::PetWatchdog { device, not_after } => self.core.watchdog.pet(device, not_after),
             Output::CloseWatchdog => self.core.watchdog.close(),

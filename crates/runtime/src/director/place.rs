@@ -1,5 +1,6 @@
 //! Files of one director in the run folder: its socket, its lock, and what it is to its virtual servers.
 
+use crate::spare;
 use hearth_director::Role;
 use hearth_director::balance::Service;
 use nix::fcntl::{Flock, FlockArg};
@@ -59,7 +60,7 @@ impl Place {
     /// What the last process was told to be in this boot; none: nothing.
     pub(crate) fn role(&self) -> Option<Role> {
         match std::fs::read_to_string(self.file("role")).ok()?.trim() {
-            "own" => Some(Role::Own),
+            "own" | "" => Some(Role::Own),
             "watch" => Some(Role::Watch),
             _ => None,
         }
@@ -81,9 +82,8 @@ impl Place {
 
     /// Saves the installed services, one per line, so that the next process can remove them even if the file has changed.
     pub(crate) fn save_services(&self, services: &BTreeSet<Service>) -> io::Result<()> {
-        let fresh = self.file("new");
-        std::fs::write(&fresh, services.iter().map(|service| format!("{service}\n")).collect::<String>())?;
-        std::fs::rename(fresh, self.file("services"))
+        let text: String = services.iter().map(|service| format!("{service}\n")).collect();
+        spare::replace_text(&self.file("services"), &text, 0)
     }
 
     /// Notes it for the next process. The folder is in memory: a new boot begins without it, as the kernel's table does.
@@ -91,9 +91,12 @@ impl Place {
     /// # Errors
     /// Those of the file system.
     pub(crate) fn note(&self, role: Role) -> io::Result<()> {
-        let fresh = self.file("new");
-        std::fs::write(&fresh, if role == Role::Own { "own\n" } else { "watch\n" })?;
-        std::fs::rename(fresh, self.file("role"))
+        let path = self.file("role");
+        // If the directory was already full when this process started, the presence of an empty file is enough.
+        spare::replace_text(&path, if role == Role::Own { "own\n" } else { "watch\n" }, 0).or_else(|error| match role {
+            Role::Own => File::create(&path).map(drop),
+            Role::Watch => std::fs::remove_file(&path).map_err(|_| error),
+        })
     }
 }
 

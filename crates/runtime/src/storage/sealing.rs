@@ -1,10 +1,8 @@
-//! Whether the state and its log are encrypted, and the conversion of files that have the other form.
+//! Whether the state and its log are encrypted, and the conversion of files that have the wrong form.
 
-use super::{Found, LOG, STATE, Storage, frame, parse_log, parse_state, read, replace, write_state};
-use crate::hidden;
-use crate::vault;
+use super::{Found, LOG, SPARE, STATE, Storage, parse_log, parse_state, read};
+use crate::{hidden, spare, vault};
 use hearth_config::ClusterConfig;
-use std::fs::OpenOptions;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -25,31 +23,46 @@ pub(super) fn required() -> Option<bool> {
 }
 
 impl Storage {
-    /// Rewrites both files if any part of them has the other form. Content and generation stay the same, and each file is replaced
-    /// atomically, so a crash loses nothing.
+    /// Rewrites both files if any part of them has the other form.
     pub(super) fn convert(&mut self, sealed: bool) -> io::Result<()> {
-        let directory = &self.directory;
-        let state = read(&directory.join(STATE))?.map(parse_state).transpose().map_err(io::Error::other)?;
-        let mut found = Found { state: state.map(|(_, text)| text), ..Found::default() };
-        let log = read(&directory.join(LOG))?.unwrap_or_default();
-        parse_log(&log, self.generation, &mut found).map_err(io::Error::other)?;
-        if found.state.iter().chain(&found.log).all(|text| vault::is_sealed(text) == sealed) {
+        let stored = self.read_stored()?;
+        if stored.state.iter().chain(&stored.log).any(|text| vault::is_sealed(text) != sealed) {
+            let converted = |text: String| {
+                let plain =
+                    vault::open(&self.directory, text).ok_or_else(|| io::Error::other("its key has changed"))?;
+                if sealed { vault::close(&self.directory, &plain) } else { Ok(plain) }
+            };
+            let state = stored.state.map(converted).transpose()?;
+            let log = stored.log.into_iter().map(converted).collect::<io::Result<_>>()?;
+            self.rewrite(&Found { state, log, ..Found::default() })?;
+        }
+        let path = self.directory.join(SPARE);
+        // The spare file holds an earlier version, which may not be encrypted.
+        if sealed && path.exists() { spare::fill(&path, &[], &[]).map(drop) } else { Ok(()) }
+    }
+
+    /// Rewrites files that Btrfs would not overwrite in place, such as those of an earlier release.
+    pub(super) fn disable_copy_on_write(&mut self) -> io::Result<()> {
+        if !self.log.as_ref().is_some_and(|(log, _)| spare::is_copy_on_write(log)) {
             return Ok(());
         }
-        let converted = |text: String| {
-            let plain = vault::open(directory, text).ok_or_else(|| io::Error::other("its key has changed"))?;
-            if sealed { vault::close(directory, &plain) } else { Ok(plain) }
-        };
-        if let Some(state) = found.state {
-            write_state(directory, self.generation, &converted(state)?)?;
+        self.rewrite(&self.read_stored()?)
+    }
+
+    /// Returns the texts of both files without decrypting them.
+    fn read_stored(&self) -> io::Result<Found> {
+        let state = read(&self.directory.join(STATE))?.map(parse_state).transpose().map_err(io::Error::other)?;
+        let mut found = Found { state: state.map(|(_, text)| text), ..Found::default() };
+        let log = read(&self.directory.join(LOG))?.unwrap_or_default();
+        parse_log(&log, self.generation, &mut found).map_err(io::Error::other)?;
+        Ok(found)
+    }
+
+    /// Replaces both files. Their meaning and generation stay the same, so a crash in between loses nothing.
+    fn rewrite(&mut self, stored: &Found) -> io::Result<()> {
+        if let Some(state) = &stored.state {
+            self.replace_state(self.generation, state)?;
         }
-        let mut log = Vec::new();
-        frame(&format!("generation {}", self.generation), &mut log);
-        for line in found.log {
-            frame(&converted(line)?, &mut log);
-        }
-        replace(&directory.join(LOG), &[&log])?;
-        self.log = OpenOptions::new().append(true).open(directory.join(LOG))?;
-        Ok(())
+        self.replace_log(&stored.log)
     }
 }
