@@ -46,7 +46,7 @@ impl<'a> Forecast<'a> {
                 }
             }
             eligible.iter().filter(|node| online(**node)).for_each(|node| present.open(*node));
-            present.place()
+            present.place_at_rest()
         };
         let first = place(&[], &|_| true);
         let failover = |lost: &usize| {

@@ -10,6 +10,7 @@ extern crate alloc;
 mod beyond;
 mod cluster;
 mod compare;
+mod converge;
 mod date;
 mod guess;
 mod health;
@@ -30,6 +31,7 @@ mod why;
 
 pub use beyond::Beyond;
 pub use compare::Numbers;
+pub use converge::{Arrangement, Position, converge};
 pub use date::{Defaults, Field, Moment, When};
 pub use guess::{Assumed, assume, assumed_attributes};
 pub use health::{HealthStrategy, NodeHealth};

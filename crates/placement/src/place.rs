@@ -29,6 +29,8 @@ pub(crate) struct Facts {
     pub(crate) asked: BTreeMap<(usize, usize), i32>,
     /// The same of the promoted role, where that is possible at all.
     pub(crate) asked_promoted: BTreeMap<(usize, usize), i32>,
+    /// The clones whose promotion scores choose only the roles, and not the nodes of the instances.
+    pub(crate) roles_only: Vec<usize>,
 }
 
 /// What changed the score of a node.

@@ -1,7 +1,8 @@
 //! Real nodes as they are now, and where everything should be: what a daemon places by.
 
 use crate::cluster::{Cluster, Needs};
-use crate::model::Model;
+use crate::converge::{Arrangement, Position, converge};
+use crate::model::{Model, Unit};
 use crate::orders;
 use crate::place::{Facts, Placing, Running};
 use crate::score::{Score, add};
@@ -32,6 +33,13 @@ pub struct Place {
     pub promoted: Vec<usize>,
     /// What each node is worth for it.
     pub scores: Vec<Score>,
+}
+
+impl Place {
+    /// Returns the number of primitives and promoted roles that run.
+    pub fn running(&self) -> usize {
+        self.members.iter().sum::<usize>() + self.promoted.len()
+    }
 }
 
 /// One unit that comes before another, both by their place in the model.
@@ -65,7 +73,7 @@ impl<'a> Present<'a> {
         let closed = BTreeSet::new();
         let (asked, asked_promoted) = (BTreeMap::new(), BTreeMap::new());
         let members = model.primitives().enumerate().map(|(at, (_, member))| (&*member.id.text, at)).collect();
-        let facts = Facts { up, now, closed, asked, asked_promoted };
+        let facts = Facts { up, now, closed, asked, asked_promoted, roles_only: Vec::new() };
         Present { cluster, facts, members }
     }
 
@@ -87,10 +95,14 @@ impl<'a> Present<'a> {
         running.sort_unstable();
     }
 
-    /// Adds a running instance of a clone of which a node may run several.
-    pub fn add_instance(&mut self, resource: &str, node: usize) {
-        let Some(running) = self.members.get(resource).map(|at| &mut self.facts.now[*at]) else { return };
-        running.insert(running.partition_point(|(at, _)| *at < node), (node, false));
+    /// Replaces the nodes on which each unit is running, in the order of the model.
+    pub fn set_positions(&mut self, positions: &[Position]) {
+        for (piece, Position { nodes, promoted }) in self.cluster.pieces.iter().zip(positions) {
+            let all = nodes.iter().chain(promoted.iter().filter(|node| !nodes.contains(node)));
+            let mut running: Running = all.map(|node| (*node, promoted.contains(node))).collect();
+            running.sort_unstable();
+            self.facts.now[piece.members.clone()].fill(running);
+        }
     }
 
     /// A resource cannot run there.
@@ -155,6 +167,11 @@ impl<'a> Present<'a> {
         scores[node] = Some(score.value());
     }
 
+    /// Lets the promotion scores of these units choose only their roles. Otherwise they also count for the nodes of the instances.
+    pub fn restrict_promotion_scores(&mut self, units: &[usize]) {
+        self.facts.roles_only = units.to_vec();
+    }
+
     /// An attribute that agents or people have given a node.
     pub fn set_attribute(&mut self, node: usize, name: &str, value: &str) {
         let width = self.cluster.nodes.len();
@@ -162,7 +179,27 @@ impl<'a> Present<'a> {
         values[node] = Some(value.into());
     }
 
-    /// Where every unit should be, in the order of the model.
+    /// Returns where every unit will be when the cluster has come to rest, in the order of the model.
+    pub fn place_at_rest(mut self) -> Vec<Place> {
+        let position = |running: &Running| Position {
+            nodes: running.iter().map(|(node, _)| *node).collect(),
+            promoted: running.iter().filter(|(_, promoted)| *promoted).map(|(node, _)| *node).collect(),
+        };
+        let occupied = |(unit, place): (&Unit, &Place)| match unit.is_fence_device() {
+            true => Position::default(),
+            false => Position { nodes: place.nodes.clone(), promoted: place.promoted.clone() },
+        };
+        let pieces = self.cluster.pieces.iter();
+        let start: Vec<Position> = pieces.map(|piece| position(&self.facts.now[piece.members.start])).collect();
+        let place = |positions: &[Position]| {
+            self.set_positions(positions);
+            let places = self.place();
+            Arrangement { positions: self.cluster.model.units.iter().zip(&places).map(occupied).collect(), places }
+        };
+        converge(&start, place).places
+    }
+
+    /// Applies the rules once, and returns where they put every unit, in the order of the model. See [`converge`].
     pub fn place(&self) -> Vec<Place> {
         let mut placing = Placing::new(&self.cluster, &self.facts, false);
         placing.run();

@@ -61,7 +61,7 @@ impl<'a> Planner<'a> {
     fn prepare(&mut self, kept: Option<&Arc<Targets>>) {
         self.confirm_clean();
         let kept = kept.filter(|_| self.plan.actions.is_empty()).cloned();
-        self.targets = kept.unwrap_or_else(|| Arc::new(targets(&self.record, self.view)));
+        self.targets = kept.unwrap_or_else(|| Arc::new(targets(&self.record, self.view, None).0));
         let mut groups: BTreeMap<&NodeName, usize> = BTreeMap::new();
         // Only who is not placed by a file goes where the fewest are.
         if self.targets.len() < self.record.model.groups.len() {

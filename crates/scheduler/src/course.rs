@@ -3,7 +3,7 @@
 use crate::choose::Planner;
 use crate::choose::sequence::is_sequenced;
 use crate::choose::unmanaged::is_in_maintenance;
-use crate::wanted::{Target, Targets, see_again, targets};
+use crate::wanted::{Target, Targets, Transition, see_again, targets};
 use crate::{Alive, Planned};
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -11,42 +11,58 @@ use alloc::vec::Vec;
 use hearth_cib::Record;
 use hearth_graph::FAILBACK_ATTRIBUTE;
 use hearth_types::{GroupId, OnFail};
+use serde::{Deserialize, Serialize};
 
-/// Follows the record from plan to plan. All that it keeps follows from the record and from who is there: a new one decides
-/// the same.
-#[derive(Clone, Debug, Default)]
+/// Follows the cluster state from plan to plan.
+///
+/// Only the transition in progress is serialised. The rest is a cache, without which the same is decided.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Course {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    transition: Option<Arc<Transition>>,
+    #[serde(skip)]
     by: Option<(Record, Alive)>,
+    #[serde(skip)]
     targets: Arc<Targets>,
     /// The promoted roles that have a node to go to. They may be waiting for any group that is starting.
+    #[serde(skip)]
     promotions: Vec<GroupId>,
     /// The groups whose actions may be waiting for those of groups that are not their neighbours in `targets`.
+    #[serde(skip)]
     sequenced: Vec<GroupId>,
 }
 
-/// Where resources.crm wishes every group by one record: the part of a plan that costs what is there.
+/// Where resources.crm puts every group in one cluster state. This is the expensive part of a plan.
 #[derive(Clone, Debug)]
 pub struct Wished {
     by: (Record, Alive),
+    transition: Option<Arc<Transition>>,
     targets: Arc<Targets>,
 }
 
-impl Wished {
-    /// Places everything.
-    pub fn by(record: Record, view: Alive) -> Wished {
-        Wished { targets: Arc::new(targets(&record, &view)), by: (record, view) }
-    }
-}
-
 impl Course {
-    /// Goes on to this record. Gives the groups of which a plan can say something else than before; none: all of them.
+    /// Advances to this cluster state. Returns the groups whose plan may have changed, or `None` for all of them.
     pub fn follow(&mut self, record: &Record, view: &Alive) -> Option<BTreeSet<GroupId>> {
-        self.follow_by(record, view, || Arc::new(targets(record, view)))
+        self.follow_by(record, view, |course| course.placer(record, view)())
     }
 
-    /// The same for the record by which this was wished.
+    /// Does the same for the cluster state of a placement that [`Course::placer`] has made.
     pub fn take(&mut self, wished: &Wished) -> Option<BTreeSet<GroupId>> {
-        self.follow_by(&wished.by.0, &wished.by.1, || wished.targets.clone())
+        self.follow_by(&wished.by.0, &wished.by.1, |_| wished.clone())
+    }
+
+    /// Discards the cache, so that the next plan evaluates every group.
+    pub fn clear_cache(&mut self) {
+        *self = Course { transition: self.transition.take(), ..Course::default() };
+    }
+
+    /// Returns a function that places everything for this cluster state. It may be called on another thread.
+    pub fn placer(&self, record: &Record, view: &Alive) -> impl FnOnce() -> Wished + Send + use<> {
+        let (earlier, by) = (self.transition.clone(), (record.clone(), view.clone()));
+        move || {
+            let (targets, transition) = targets(&by.0, &by.1, earlier.as_deref());
+            Wished { by, transition: transition.map(Arc::new), targets: Arc::new(targets) }
+        }
     }
 
     /// Whether it has followed this record last.
@@ -55,7 +71,7 @@ impl Course {
         self.by.as_ref().is_some_and(|(by, there)| is_same(by) && there == view)
     }
 
-    /// Whether [`Course::follow`] would place everything anew; [`Wished::by`] can do that elsewhere.
+    /// Whether [`Course::follow`] would place everything anew; [`Course::placer`] can do that elsewhere.
     pub fn would_place(&self, record: &Record, view: &Alive) -> bool {
         !view.rules.is_empty() && self.concerned(record, view).is_none_or(|groups| !self.stands(record, &groups))
     }
@@ -83,24 +99,22 @@ impl Course {
         &mut self,
         record: &Record,
         view: &Alive,
-        place: impl FnOnce() -> Arc<Targets>,
+        place: impl FnOnce(&Course) -> Wished,
     ) -> Option<BTreeSet<GroupId>> {
         let concerned = self.concerned(record, view);
         let stands = !view.rules.is_empty() && concerned.as_ref().is_some_and(|groups| self.stands(record, groups));
+        let wished = (!stands).then(|| place(self));
         self.by = Some((record.clone(), view.clone()));
+        let renewed = wished.map(|wished| self.renew(wished));
         let Some(mut concerned) = concerned else {
             let groups = record.model.groups.iter().filter(|group| is_sequenced(&view.graph, group));
             self.sequenced = groups.map(|group| group.id.clone()).collect();
-            self.renew(record, place());
             return None;
         };
         if view.rules.is_empty() {
             return Some(concerned);
         }
-        let changed = match stands {
-            true => see_again(record, view, Arc::make_mut(&mut self.targets), &concerned),
-            false => self.renew(record, place()),
-        };
+        let changed = renewed.unwrap_or_else(|| see_again(record, view, Arc::make_mut(&mut self.targets), &concerned));
         concerned.extend(changed);
         let around = |target: &Target| target.behind.iter().chain(&target.ahead).cloned().collect::<Vec<_>>();
         let neighbours: Vec<GroupId> =
@@ -142,7 +156,8 @@ impl Course {
     }
 
     /// Gives the groups of which something else is wished than before.
-    fn renew(&mut self, record: &Record, next: Arc<Targets>) -> Vec<GroupId> {
+    fn renew(&mut self, wished: Wished) -> Vec<GroupId> {
+        let Wished { by: (record, _), transition, targets: next } = wished;
         let is_other =
             |(id, target): &(&GroupId, &Target)| !self.targets.get(*id).is_some_and(|was| was.says_the_same(target));
         let changed = next.iter().filter(is_other).map(|(id, _)| id.clone()).collect();
@@ -150,7 +165,7 @@ impl Course {
             !target.instances.is_empty() && target.node.is_some() && !record.assignments.contains_key(id)
         };
         self.promotions = next.iter().filter(is_due).map(|(id, _)| id.clone()).collect();
-        self.targets = next;
+        (self.transition, self.targets) = (transition, next);
         changed
     }
 }

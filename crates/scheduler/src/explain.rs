@@ -8,10 +8,10 @@ use hearth_placement::{Place, Why};
 
 /// Returns where the planner wants each unit of [`hearth_placement::Rules::scored_model`].
 pub fn places(record: &Record, view: &Alive) -> Vec<Place> {
-    Groups::new(record, view).place().1
+    Groups::new(record, view).place(None).0
 }
 
 /// Returns the scores of each of these units, with their sources.
 pub fn scores(record: &Record, view: &Alive) -> Vec<Why> {
-    Groups::new(record, view).place().0.why()
+    Groups::new(record, view).facts().why()
 }

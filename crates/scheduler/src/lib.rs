@@ -8,6 +8,9 @@
 //! The cluster state accepts every planned entry if they are applied in order. The plan is then empty until an input
 //! changes, apart from starts that follow a resource that was found running. One fault therefore leads to a bounded
 //! number of moves.
+//!
+//! The placement of resources.crm is one at which the cluster rests: planning again in the state that it leads to moves nothing.
+//! The DC plans through a [`Course`], which also keeps that placement while the moves are in progress.
 #![no_std]
 #![forbid(unsafe_code)]
 

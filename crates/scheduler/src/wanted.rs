@@ -4,6 +4,7 @@ mod demand;
 mod facts;
 mod failures;
 mod orders;
+mod transition;
 
 use crate::{Alive, Cause};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -16,6 +17,7 @@ use hearth_types::{GroupId, GroupSpec, NodeName, OnFail, ResourceSpec};
 pub use demand::Demand;
 pub(crate) use demand::demands;
 pub(crate) use facts::Groups;
+pub(crate) use transition::Transition;
 
 /// Where one group should be.
 #[derive(Clone, Debug, Default)]
@@ -116,24 +118,24 @@ pub(crate) struct Dependent {
 
 pub(crate) type Targets = BTreeMap<GroupId, Target>;
 
-/// What the file wishes for the groups of the record; those that it does not name are left out.
-pub(crate) fn targets(record: &Record, view: &Alive) -> Targets {
+/// Returns the targets of the groups that resources.crm names, and the transition to them. `earlier` is that of the previous plan.
+pub(crate) fn targets(record: &Record, view: &Alive, earlier: Option<&Transition>) -> (Targets, Option<Transition>) {
+    let mut targets = Targets::new();
     if view.rules.is_empty() {
-        return Targets::new();
+        return (targets, None);
     }
     let all = Groups::new(record, view);
-    let (present, places) = all.place();
-    let mut targets = Targets::new();
+    let (places, transition) = all.place(earlier);
     for (unit, place) in all.model.units.iter().zip(places).filter(|(unit, _)| !unit.is_fence_device()) {
         all.add_targets(unit, place, &mut targets);
     }
-    all.add_orders(&present, &mut targets);
+    all.add_orders(&all.running(), &mut targets);
     for (group, target) in &mut targets {
         target.observe(record, view, group);
     }
     let groups = targets.keys().cloned().collect();
     take_down(&mut targets, groups);
-    targets
+    (targets, transition)
 }
 
 /// Brings what runs to the record, where something has changed of these groups. Gives those of which it is otherwise now.

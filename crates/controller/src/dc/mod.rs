@@ -9,6 +9,7 @@ pub(crate) mod node_loss;
 mod placement_expiry;
 pub(crate) mod plans;
 mod stop_reasons;
+mod throttle;
 
 use crate::Severity;
 use crate::cluster::Cluster;
@@ -50,7 +51,7 @@ pub(crate) struct Dc {
     #[serde(default, skip_serializing_if = "AcceptedFailures::is_empty")]
     accepted_failures: AcceptedFailures,
     /// What is still to be planned.
-    #[serde(skip)]
+    #[serde(default)]
     plans: Plans,
 }
 

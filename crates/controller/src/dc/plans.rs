@@ -2,17 +2,19 @@
 //! input, so that no beat waits for a decision about hundreds of others. Where resources.crm puts each of many is worked out
 //! by the driver.
 
-use crate::Output;
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::dc::adoption::{pin_if_adopted, propose_adoptions};
+use crate::dc::throttle::Throttle;
 use crate::effects::Effects;
 use crate::fencing::Fencing;
 use crate::later::{Later, is_large};
 use crate::requests::Requests;
+use crate::{Output, Severity};
 use hearth_cib::Record;
 use hearth_scheduler::{Alive, Course, Wished};
 use hearth_types::{GroupId, Timestamp};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// Groups that are looked at with one input: at some 3 us each a few tenths of a millisecond.
@@ -22,24 +24,33 @@ const ENTRIES: usize = 32;
 /// Placements in a row that may be out of date when they come. The next one is made here, or none might ever be used.
 const OUTDATED: u32 = 4;
 
-/// Where planning stands. It follows from the record, and whoever does not know it plans for all groups.
-#[derive(Clone, Debug, Default)]
+/// The progress of planning. A checkpoint leaves out what can be found again by planning for all groups.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Plans {
     /// By what all others were planned.
     course: Course,
+    throttle: Throttle,
     /// Groups that are to be looked at, by their places in the model.
+    #[serde(skip)]
     open: BTreeSet<usize>,
     /// When the last input came that brought a plan, and what it may still cost.
+    #[serde(skip)]
     at: Timestamp,
+    #[serde(skip)]
     looks: usize,
+    #[serde(skip)]
     entries: usize,
     /// The rest waits for nothing but the next input.
+    #[serde(skip)]
     goes_on: bool,
     /// The placement that the driver works on, and whether it has said that it is done.
+    #[serde(skip)]
     asked: Option<(Later<Wished>, bool)>,
     /// How many were ordered since the last one was used.
+    #[serde(skip)]
     tries: u32,
     /// Groups that were looked at since the beginning.
+    #[serde(skip)]
     pub looked: u64,
 }
 
@@ -73,8 +84,7 @@ impl Plans {
             }
         }
         if is_large(record) && self.tries < OUTDATED && self.course.would_place(record, alive) {
-            let by = (record.clone(), alive.clone());
-            let wished = Later::new(move || Wished::by(by.0, by.1));
+            let wished = Later::new(self.course.placer(record, alive));
             (self.asked, self.tries) = (Some((wished.clone(), false)), self.tries + 1);
             order(wished);
             return false;
@@ -85,13 +95,23 @@ impl Plans {
         true
     }
 
+    /// Returns true if groups that the throttle has deferred may be planned now.
+    fn has_due_groups(&self) -> bool {
+        self.throttle.due_at().is_some_and(|at| at <= self.at)
+    }
+
     /// The groups whose turn it is.
-    fn next(&mut self, record: &Record) -> Vec<GroupId> {
+    fn next(&mut self, record: &Record, alive: &Alive) -> Vec<GroupId> {
+        let released = self.throttle.release(self.at, record, alive);
+        self.concern(record, Some(released));
         let left = self.open.iter().nth(self.looks).copied().map(|at| self.open.split_off(&at)).unwrap_or_default();
         let places = std::mem::replace(&mut self.open, left);
         self.looks -= places.len();
         self.looked += places.len() as u64;
-        places.iter().filter_map(|at| record.model.groups.get(*at)).map(|group| group.id.clone()).collect()
+        let groups = places.iter().filter_map(|at| record.model.groups.get(*at));
+        let mut groups = groups.map(|group| group.id.clone()).collect();
+        self.throttle.defer(self.at, &mut groups);
+        groups
     }
 }
 
@@ -99,7 +119,8 @@ impl Dc {
     /// When planning goes on by itself.
     pub(crate) fn plans_due(&self, cluster: &Cluster) -> Option<Timestamp> {
         // A moment later is another input.
-        self.plans.goes_on.then_some(Timestamp(cluster.last_wake_at().0 + 1))
+        let next_input = self.plans.goes_on.then_some(Timestamp(cluster.last_wake_at().0 + 1));
+        next_input.or(self.plans.throttle.due_at().filter(|at| *at > cluster.last_wake_at()))
     }
 
     /// The driver has made the placement of that number.
@@ -146,7 +167,8 @@ impl Dc {
             return;
         }
         let Some(record) = cluster.record_with_pending() else { return };
-        if (self.is_planned(cluster, record) && self.plans.are_made()) || fencing.waits_for_unseen(cluster, fx) {
+        let is_done = self.is_planned(cluster, record) && self.plans.are_made() && !self.plans.has_due_groups();
+        if is_done || fencing.waits_for_unseen(cluster, fx) {
             return;
         }
         if cluster.ledger().undecided() >= ENTRIES || matches!(self.plans.asked, Some((_, false))) {
@@ -166,11 +188,18 @@ impl Dc {
         if !self.plans.follow(&record, &alive, order) {
             return;
         }
-        let groups = self.plans.next(&record);
+        let groups = self.plans.next(&record, &alive);
         let mut actions = self.plans.course.plan_for(&groups).into_iter();
         self.planned = Some((record.applied, alive, record.epoch.clone()));
         for action in actions.by_ref().take(self.plans.entries) {
             self.plans.entries -= 1;
+            if let Some(group) = self.plans.throttle.count(self.plans.at, &action.entry) {
+                let text = format!(
+                    "The placement of {group} keeps changing, so further changes are delayed by up to a second. Look for a \
+                     check or an attribute that flaps; `hearth why {group}` shows the latest reason."
+                );
+                fx.events.note(self.plans.at, Severity::Warning, "planning-throttled", group, text);
+            }
             pin_if_adopted(cluster, requests, &action.entry);
             cluster.propose(action.entry);
         }
@@ -205,6 +234,8 @@ impl Dc {
 
     /// Discards the planner's progress, so that it evaluates every group.
     pub(crate) fn reset_plans(&mut self) {
-        self.plans = Plans::default();
+        let Plans { mut course, throttle, .. } = std::mem::take(&mut self.plans);
+        course.clear_cache();
+        self.plans = Plans { course, throttle, ..Plans::default() };
     }
 }

@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 impl Placing<'_> {
     /// What agents say of promotion speaks for the node, too.
     pub(super) fn add_merits(&mut self, batch: &Batch) {
-        if !self.cluster.pieces[batch.unit].promotable {
+        if !self.cluster.pieces[batch.unit].promotable || self.facts.roles_only.contains(&batch.unit) {
             return;
         }
         let homes: Vec<usize> = self.homes.iter().flatten().copied().collect();

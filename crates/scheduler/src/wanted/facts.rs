@@ -8,7 +8,7 @@ use alloc::vec;
 use alloc::vec::Vec;
 use hearth_cib::{Record, RequestedPlacement, ResourceState};
 use hearth_graph::Management;
-use hearth_placement::{Model, Place, Present, Score, Unit};
+use hearth_placement::{Model, Place, Position, Present, Score, Unit};
 use hearth_types::{FailurePolicy, GroupId, GroupSpec, NodeName, OnFail, ResourceSpec, copy_name, promoted_name};
 
 /// Reaching more ping targets outweighs every configured score, but not an operator's command (R-MEM-9).
@@ -19,6 +19,10 @@ pub(crate) struct Groups<'a> {
     pub(super) record: &'a Record,
     pub(super) view: &'a Alive,
     pub(super) model: &'a Model,
+    /// Where each unit counts as running: on its assigned nodes, unless a later state is being examined.
+    pub(super) positions: Vec<Position>,
+    /// The clones whose instances are placed without their promotion scores.
+    pub(super) roles_only: Vec<usize>,
 }
 
 /// Units that are placed under other conditions than the rest, by their indices in the model.
@@ -32,14 +36,11 @@ pub(super) struct Exceptions {
     pub(super) evicted: Vec<(usize, usize)>,
 }
 
-/// Returns the number of instances and promoted roles in a place.
-pub(super) fn running(place: &Place) -> usize {
-    place.members.iter().sum::<usize>() + place.promoted.len()
-}
-
 impl<'a> Groups<'a> {
     pub(crate) fn new(record: &'a Record, view: &'a Alive) -> Groups<'a> {
-        Groups { record, view, model: view.rules.scored_model() }
+        let groups =
+            Groups { record, view, model: view.rules.scored_model(), positions: Vec::new(), roles_only: Vec::new() };
+        Groups { positions: groups.model.units.iter().map(|unit| groups.position_of(unit)).collect(), ..groups }
     }
 
     /// The group of a unit on a node: its copy there, or the only one.
@@ -82,22 +83,10 @@ impl<'a> Groups<'a> {
         self.record.node_order.iter().position(|name| *name == assignment.node)
     }
 
-    /// Nodes on which a unit is to run by the record.
-    fn assigned(&self, unit: &Unit) -> Vec<usize> {
-        let names = self.record.node_order.iter().enumerate();
-        match &unit.clone {
-            None => self.node_of(&GroupId::from(unit.id().text.as_str())).into_iter().collect(),
-            Some(_) => {
-                names.filter(|(at, node)| self.node_of(&self.on(unit, node)) == Some(*at)).map(|(at, _)| at).collect()
-            }
-        }
-    }
-
-    /// Returns the place of every unit, and the facts that it rests on.
-    pub(crate) fn place(&self) -> (Present<'a>, Vec<Place>) {
+    /// Applies the rules once, and returns the place of every unit.
+    pub(super) fn place_once(&self) -> Vec<Place> {
         let mut exceptions = Exceptions::default();
-        let present = self.present(&exceptions);
-        let mut places = present.place();
+        let mut places = self.present(&exceptions).place();
         let units = || self.model.units.iter().enumerate();
         if !self.view.quarantined.is_empty() {
             let is_down = |(at, unit): &(usize, &Unit)| {
@@ -110,8 +99,12 @@ impl<'a> Groups<'a> {
         }
         let places = self.follow_failed(&mut exceptions, places);
         exceptions.confined = units().map(|(at, _)| at).filter(|at| self.defies_move(*at, &places)).collect();
-        let confined = self.confine(exceptions, &places);
-        (present, confined.unwrap_or(places))
+        self.confine(exceptions, &places).unwrap_or(places)
+    }
+
+    /// Returns the facts of the cluster state as it is.
+    pub(crate) fn facts(&self) -> Present<'a> {
+        self.present(&Exceptions::default())
     }
 
     /// Returns a placement in which moves beat `location inf:`, unless that would stop something or undo another move.
@@ -130,7 +123,7 @@ impl<'a> Groups<'a> {
     /// Returns true if another placement stops nothing, and undoes no move by an operator.
     pub(super) fn harms_nothing(&self, before: &[Place], after: &[Place]) -> bool {
         (0..after.len()).all(|unit| {
-            running(&after[unit]) >= running(&before[unit])
+            after[unit].running() >= before[unit].running()
                 && (!self.defies_move(unit, after) || self.defies_move(unit, before))
         })
     }
@@ -164,26 +157,17 @@ impl<'a> Groups<'a> {
         let record = self.record;
         let names: Vec<_> = record.node_order.iter().map(ToString::to_string).collect();
         let mut present = Present::new(self.model, names);
-        for unit in &self.model.units {
-            if self.is_numbered(unit) {
-                for at in self.all(unit, false).iter().filter_map(|instance| self.node_of(instance)) {
-                    unit.members.iter().for_each(|member| present.add_instance(&member.id.text, at));
-                }
-                continue;
-            }
-            for at in self.assigned(unit) {
-                unit.members.iter().for_each(|member| present.runs(&member.id.text, at, false));
-                let node = &record.node_order[at];
-                if unit.clone.is_some() && self.runs_or_will(&self.on(unit, node), node) {
-                    for name in unit.members.iter().map(|member| &member.id.text) {
-                        if let Some(score) = record.promotion_score(name, node).and_then(Score::parse) {
-                            present.set_promotion(name, at, score);
-                        }
+        present.set_positions(&self.positions);
+        present.restrict_promotion_scores(&self.roles_only);
+        let units = self.model.units.iter().zip(&self.positions);
+        for (unit, position) in units.filter(|(unit, _)| unit.clone.is_some() && !self.is_numbered(unit)) {
+            let nodes = position.nodes.iter().map(|at| (*at, &record.node_order[*at]));
+            for (at, node) in nodes.filter(|(_, node)| self.runs_or_will(&self.on(unit, node), node)) {
+                for name in unit.members.iter().map(|member| &member.id.text) {
+                    if let Some(score) = record.promotion_score(name, node).and_then(Score::parse) {
+                        present.set_promotion(name, at, score);
                     }
                 }
-            }
-            for at in self.rights(unit).iter().filter_map(|right| self.node_of(right)) {
-                unit.members.iter().for_each(|member| present.runs(&member.id.text, at, true));
             }
         }
         let of_nodes = record.attributes.iter().filter_map(|(of, name, _)| Some((of.node()?, name)));

@@ -1,6 +1,6 @@
 //! Tells the scoring engine where resources cannot run because of failures.
 
-use super::facts::{Exceptions, Groups, running};
+use super::facts::{Exceptions, Groups};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
@@ -15,7 +15,7 @@ impl Groups<'_> {
         let failed: BTreeSet<&str> = self.record.failures.keys().map(|(id, ..)| id.as_str()).collect();
         for (index, unit) in self.model.units.iter().enumerate().filter(|_| !failed.is_empty()) {
             let has_failed = unit.members.iter().any(|member| failed.contains(member.id.text.as_str()));
-            if !has_failed || running(&places[index]) >= unit.running(&self.model.defaults).len() {
+            if !has_failed || places[index].running() >= unit.running(&self.model.defaults).len() {
                 continue;
             }
             let leaders = self.leaders(index).into_iter();
@@ -26,7 +26,7 @@ impl Groups<'_> {
             let mut trial = exceptions.clone();
             trial.evicted.extend(evicted);
             let moved = self.present(&trial).place();
-            if running(&moved[index]) > running(&places[index]) && self.harms_nothing(&places, &moved) {
+            if moved[index].running() > places[index].running() && self.harms_nothing(&places, &moved) {
                 (*exceptions, places) = (trial, moved);
             }
         }

@@ -65,12 +65,19 @@ impl Default for Story {
 }
 
 impl Story {
-    /// The plan, which is to be carried out. Whoever looks only at what has changed since the last one must plan the same.
+    /// Returns the DC's plan, and checks that evaluating every group gives the same actions as evaluating the changed ones.
     pub fn plan(&mut self) -> Plan {
+        let actions = |course: &mut Course| {
+            let all = || self.record.model.groups.iter().map(|group| group.id.clone()).collect();
+            let looked = course.follow(&self.record, &self.view).unwrap_or_else(all);
+            course.plan_for(&looked)
+        };
+        let mut uncached = self.course.clone();
+        uncached.clear_cache();
         let planned = plan(&self.record, &self.view);
-        let all = || self.record.model.groups.iter().map(|group| group.id.clone()).collect();
-        let looked = self.course.follow(&self.record, &self.view).unwrap_or_else(all);
-        assert_eq!(self.course.plan_for(&looked), planned.actions, "of {looked:?}");
+        assert_eq!(actions(&mut Course::default()), planned.actions);
+        let planned = Plan { actions: actions(&mut self.course), ..planned };
+        assert_eq!(actions(&mut uncached), planned.actions);
         planned
     }
 
@@ -245,6 +252,7 @@ impl Story {
             "started" => ReportKind::Started,
             "stopped" => ReportKind::Stopped,
             "running" => ReportKind::Running,
+            "sent" => ReportKind::Sent,
             "stale" => ReportKind::Stale,
             "start-failed" => ReportKind::StartFailed { code, message },
             "stop-failed" => ReportKind::StopFailed { code, message },

@@ -3,6 +3,10 @@
 #[path = "../story/mod.rs"]
 mod story;
 
+#[path = "../../../sim/tests/seeds/mod.rs"]
+mod seeds;
+
+mod convergence;
 mod failures;
 mod overrides;
 mod sequences;

@@ -1,0 +1,82 @@
+//! Limits how often the DC changes the assignment of one group.
+//!
+//! Each change causes further inputs, so a planner that never came to rest would keep the daemon busy at real-time priority and
+//! starve the host. A group that has used up its budget is planned only once a second. Other groups are not delayed, and a
+//! change of the membership or an operator's command renews every budget, so neither waits for its failover.
+
+use hearth_cib::{Entry, Record};
+use hearth_scheduler::Alive;
+use hearth_types::{GroupId, NodeName, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The entries for one group in one window that are never delayed. A move takes two, or four if only part of the group runs.
+const BUDGET: usize = 24;
+/// The time after which the budgets are renewed, unless [`WINDOW_PER_GROUP`] makes it longer.
+const WINDOW: Duration = Duration::from_secs(10);
+/// Keeps the budgets of a large cluster together below 240 entries a second.
+const WINDOW_PER_GROUP: Duration = Duration::from_millis(100);
+/// The time between two plans for the groups that have no budget left.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// The facts that no plan can change: the live and the leaving nodes, the sum of the membership generations, and the sum of the
+/// numbers of the operators' requests.
+type Circumstances = (BTreeSet<NodeName>, BTreeSet<NodeName>, u64, u64);
+
+/// The budgets of all groups.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Throttle {
+    circumstances: Circumstances,
+    window_ends_at: Timestamp,
+    /// The entries that were proposed for each group in this window.
+    spent: BTreeMap<GroupId, usize>,
+    /// The groups that are waiting for `resumes_at`.
+    deferred: BTreeSet<GroupId>,
+    resumes_at: Timestamp,
+}
+
+impl Throttle {
+    /// Renews the budgets if that is due, and returns the deferred groups that may be planned now.
+    pub(crate) fn release(&mut self, now: Timestamp, record: &Record, view: &Alive) -> BTreeSet<GroupId> {
+        let generations = record.nodes.values().map(|node| node.admission.0).sum();
+        let requests = record.requests.values().map(|(_, number)| *number).fold(0, u64::wrapping_add);
+        let circumstances = (view.alive.clone(), view.leaving.clone(), generations, requests);
+        if now >= self.window_ends_at || circumstances != self.circumstances {
+            let window = WINDOW.max(WINDOW_PER_GROUP * record.model.groups.len() as u32);
+            (self.circumstances, self.window_ends_at, self.resumes_at) = (circumstances, now + window, now);
+            self.spent.clear();
+        }
+        if now >= self.resumes_at { std::mem::take(&mut self.deferred) } else { BTreeSet::new() }
+    }
+
+    /// Removes the groups that must wait from `groups`.
+    pub(crate) fn defer(&mut self, now: Timestamp, groups: &mut Vec<GroupId>) {
+        let must_wait = |id: &mut GroupId| self.spent.get(id).is_some_and(|spent| *spent >= BUDGET);
+        if now < self.resumes_at {
+            self.deferred.extend(groups.extract_if(.., must_wait));
+        }
+    }
+
+    /// Counts an entry of a plan. Returns its group if the entry has used up that group's budget.
+    pub(crate) fn count<'a>(&mut self, now: Timestamp, entry: &'a Entry) -> Option<&'a GroupId> {
+        let (Entry::Assign { group, .. }
+        | Entry::Migrate { group, .. }
+        | Entry::Unassign { group, .. }
+        | Entry::Limit { group, .. }) = entry
+        else {
+            return None;
+        };
+        let spent = self.spent.entry(group.clone()).or_default();
+        *spent += 1;
+        if *spent >= BUDGET {
+            self.resumes_at = now + PAUSE;
+        }
+        (*spent == BUDGET).then_some(group)
+    }
+
+    /// Returns when the deferred groups may be planned, or `None` if there are none.
+    pub(crate) fn due_at(&self) -> Option<Timestamp> {
+        (!self.deferred.is_empty()).then_some(self.resumes_at)
+    }
+}
