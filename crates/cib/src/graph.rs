@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{OVERRIDES_FROM, Record, Rejection};
 
+/// The wire version from which a new graph also marks the promoted roles, so that replicas wait for their demotion.
+const MARKS_ROLES_FROM: u8 = 7;
+
 /// A forecast for an instance that its assignment and its state do not reveal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -28,7 +31,10 @@ impl Record {
         }
         let agreed = AgreedGraph::compile(source.clone());
         let is_observed = |id: &ResourceId| {
-            self.spec(id).and_then(|spec| agreed.graph().edges(spec)).is_some_and(|it| it.is_observed)
+            self.spec(id).is_some_and(|spec| {
+                (spec.is_right() && self.wire_version >= MARKS_ROLES_FROM)
+                    || agreed.graph().edges(spec).is_some_and(|it| it.is_observed)
+            })
         };
         let observed = self.may_be_active.keys().filter(|(id, _)| is_observed(id));
         self.outlooks = observed.map(|key| (key.clone(), Outlook::MayRestart)).collect();

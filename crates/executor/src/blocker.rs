@@ -132,7 +132,8 @@ impl Executor {
                 return false;
             }
             let intent = self.intent(other, survey);
-            let is_starting = other.doing(OpAction::Start) && (mandatory || intent != Intent::Run);
+            let is_starting = other.doing(OpAction::Start) || other.doing(OpAction::MigrateFrom);
+            let is_starting = is_starting && (mandatory || intent != Intent::Run);
             // `on_fail block` protects only the failed member, not the rest of its group.
             let is_exempt = other.group == it.group && self.is_left_alone(&other.spec.id);
             let is_kept_up = mandatory && other.is_undermined && other.holds() && !is_exempt;

@@ -14,12 +14,14 @@
 //! * Starts and stops keep the order of groups, roles and constraints (`blocker`). The exception is the end of a lease,
 //!   when addresses are removed first (R-LEASE-5).
 //! * A resource has at most one operation at a time, and a resource that is in the wanted state is not touched.
+//! * An action that changes a service is cancelled only for safety (`cancel`).
 #![no_std]
 #![forbid(unsafe_code)]
 
 extern crate alloc;
 
 mod blocker;
+mod cancel;
 mod changes;
 mod checks;
 mod copies;

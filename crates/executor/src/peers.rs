@@ -19,6 +19,9 @@ impl Executor {
     pub(crate) fn peer_blocker(&self, it: &Local, action: Action, survey: &Survey) -> Option<Wait> {
         let can_wait = |record: &&Record| record.wire_version >= OVERRIDES_FROM && self.kept && !self.stop_everything;
         let record = self.record.as_ref().filter(can_wait)?;
+        if let Some(wait) = (action == Action::Stop).then(|| self.pending_demotion(record, it)).flatten() {
+            return Some(wait);
+        }
         self.edges_before(it, action).iter().filter(|edge| edge.awaits_peers).find_map(|edge| {
             let (id, node) = self.expected_elsewhere(record, &edge.other, edge.action)?;
             if (action, edge.action) == (Action::Stop, Action::Start) && !self.may_await_start(record, it, edge, survey)
@@ -28,6 +31,16 @@ impl Executor {
             let verb = if edge.action == Action::Start { "start" } else { "stop" };
             Some(Wait::Remote { reason: format!("it is waiting for {id} to {verb} on {node}"), is_lasting: false })
         })
+    }
+
+    /// Returns the demotion on another node that a running replica must wait for. Otherwise the primary would acknowledge writes
+    /// that no replica has.
+    fn pending_demotion(&self, record: &Record, it: &Local) -> Option<Wait> {
+        let is_replica = it.spec.is_copy() && !it.spec.is_right() && it.state == State::Running;
+        let role = is_replica.then(|| Vertex { promoted: true, ..Vertex::of(&it.spec) })?;
+        let (_, node) = self.expected_elsewhere(record, &role, Action::Stop)?;
+        let reason = format!("it is waiting for {} to be demoted on {node}", role.resource);
+        Some(Wait::Remote { reason, is_lasting: false })
     }
 
     /// Returns an instance of a vertex on which another node is expected to perform an action.
@@ -73,7 +86,7 @@ impl Executor {
         let mut has_doubts = None;
         for id in ids {
             let Some((it, record)) = self.resources.get(id).zip(self.record.as_ref()) else { continue };
-            let is_observed = self.graph.edges(&it.spec).is_some_and(|edges| edges.is_observed);
+            let is_observed = it.spec.is_right() || self.graph.edges(&it.spec).is_some_and(|edges| edges.is_observed);
             let agreed = record.outlook(id, &self.local);
             let is_reported = record.wire_version >= OVERRIDES_FROM && record.flag(id, &self.local).is_some();
             if !is_reported || (!is_observed && agreed.is_none()) || it.state == State::Unknown {
@@ -101,7 +114,7 @@ impl Executor {
             {
                 Some(Outlook::MayRestart)
             }
-            Intent::Rest if self.half(id).is_some() => None,
+            Intent::Rest if self.half(id).is_some() || (self.context.awaits_files && !it.in_model) => None,
             Intent::Rest => Some(Outlook::Stalled),
             _ if it.is_stalled => Some(Outlook::Stalled),
             Intent::Run if it.holds() && (survey.must_stop(id) || it.unwatched) => Some(Outlook::MayRestart),

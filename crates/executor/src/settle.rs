@@ -74,39 +74,6 @@ impl Executor {
         !self.kept && self.resources.get(id).is_some_and(Local::is_address)
     }
 
-    fn cancel(&mut self, id: &ResourceId, survey: &Survey, out: &mut Vec<ExecutorOutput>) {
-        let is_paused = match survey.intent(id) {
-            Intent::Rest => !self.is_only_monitored(id),
-            Intent::Stop => self.is_spare_role(id) || self.is_unmonitored(id),
-            Intent::Run | Intent::Leave => false,
-        };
-        let Some(it) = self.resources.get_mut(id) else { return };
-        it.take_back_word(id, survey);
-        if is_paused && let Some(op) = it.watched.take() {
-            // Nobody looks at it either.
-            out.push(ExecutorOutput::CancelOp(op));
-            if it.state == State::Stopped {
-                it.monitor_at = None;
-            }
-        }
-        let (looks, group) = (it.looks(), &it.group);
-        let Some(op) = it.op.as_mut() else { return };
-        let unwanted = match op.action {
-            OpAction::Start => survey.intent(id) != Intent::Run,
-            OpAction::Monitor | OpAction::Reload => survey.must_stop(id),
-            // Whatever a look would find: it is to run here now.
-            OpAction::Probe => looks && survey.intent(id) == Intent::Run,
-            OpAction::MigrateTo => survey.intent(id) != Intent::Rest,
-            OpAction::MigrateFrom => survey.intent(id) != Intent::Run,
-            OpAction::Stop | OpAction::Notify => false,
-        };
-        if unwanted && !op.cancelled {
-            op.cancelled = true;
-            self.index.touch(group);
-            out.push(ExecutorOutput::CancelOp(op.id));
-        }
-    }
-
     fn stop(&mut self, now: Timestamp, id: &ResourceId, survey: &Survey, out: &mut Vec<ExecutorOutput>) {
         let Some(it) = self.resources.get(id) else { return };
         if it.op.is_some() || !survey.must_stop(id) || it.stop_retry_at > now || self.withholds_stop(it) {

@@ -138,3 +138,25 @@ fn who_loses_its_right_sends_nothing_more() {
     world.finish(&format!("migrate_to {VM}"), Some(OpOutcome::Cancelled));
     assert_eq!(world.under_way(), [format!("stop {VM}")]);
 }
+
+/// Harm: a shutdown kills the agent while the virtual machine is half on each node.
+#[test]
+fn a_shutdown_lets_both_halves_of_a_migration_finish() {
+    let mut taker = taker();
+    peer_says(&mut taker, ReportKind::Sent);
+    for mut world in [sender(), taker] {
+        world.handle(hearth_executor::ExecutorInput::StopEverything);
+        assert_eq!((world.ops.len(), world.cancelled.len()), (1, 0));
+        world.run();
+        assert_eq!(world.history.last(), Some(&format!("stop {VM}")));
+    }
+}
+
+#[test]
+fn the_loss_of_the_destination_cancels_a_migration() {
+    let mut world = sender();
+    let admission = world.record.nodes[&NodeName::from(PEER)].admission;
+    world.decide(Entry::Lost { node: PEER.into(), admission });
+    world.show();
+    assert_eq!(world.cancelled.len(), 1);
+}

@@ -149,6 +149,8 @@ struct Resource {
     /// It counts against the capacity of its node.
     #[serde(default)]
     uses_capacity: bool,
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    is_promotable: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -200,7 +202,8 @@ impl Graph {
             let (previous, next) = (name(position.checked_sub(1)), name(Some(position + 1)));
             let uses_capacity =
                 model.properties.strategy != Strategy::Default && member.needs.iter().any(|(_, amount)| *amount > 0);
-            resources.insert(member.id.text.clone(), Resource { management, roles, previous, next, uses_capacity });
+            let resource = Resource { management, roles, previous, next, uses_capacity, is_promotable };
+            resources.insert(member.id.text.clone(), resource);
         }
         let is_set = |(name, value): &(String, String)| name == MAINTENANCE_ATTRIBUTE && is_true(value);
         let nodes = model.nodes.iter().filter(|node| node.attributes.iter().any(is_set));
@@ -251,6 +254,11 @@ impl Graph {
     pub fn uses_capacity(&self, spec: &ResourceSpec) -> bool {
         let (name, promoted) = vertex_name(spec);
         !promoted && self.0.resources.get(name).is_some_and(|resource| resource.uses_capacity)
+    }
+
+    /// Returns true for an instance or a promoted role of a promotable clone.
+    pub fn is_promotable(&self, spec: &ResourceSpec) -> bool {
+        self.0.resources.get(vertex_name(spec).0).is_some_and(|resource| resource.is_promotable)
     }
 
     /// Returns true with `maintenance-mode=true`.

@@ -58,7 +58,7 @@ pub struct Site {
     /// Behind which operation a driver looks at a resource of its machine.
     pub watched: BTreeMap<(usize, ResourceId), u64>,
     /// What the simulated OCF agents and their nodes did, if that is wanted.
-    pub(crate) journal: Option<Vec<crate::crm::Entry>>,
+    pub journal: Option<Vec<crate::crm::Entry>>,
     /// [`Site::doubles`] as it was found last, and by how many changes of what runs.
     doubled: Cell<Option<(u64, bool)>>,
 }

@@ -68,6 +68,9 @@ impl Planner<'_> {
         if let Some(later) = self.targets.get(&group.id).and_then(|target| self.stopping_dependent(target)) {
             return (self.reason_of(group), Some(format!("{later} must stop first")));
         }
+        if let Some(why) = self.pending_demotion(group, 0) {
+            return (self.reason_of(group), Some(why));
+        }
         let reason = format!("{node} is shutting down, and it {why}, so no other node will start it");
         let entry = Entry::Unassign { group: group.id.clone(), reason: reason.clone() };
         let refused = self.act(entry, Cause::Leaving, &reason).err();

@@ -1,4 +1,4 @@
-//! Orders between a stop and a start, `kind=Serialize`, and the wait for room on a node.
+//! Orders between a stop and a start, `kind=Serialize`, the wait for room on a node, and the wait of replicas for a demotion.
 //!
 //! None of these affects the placement. They only delay an entry until other pending actions have completed.
 
@@ -30,7 +30,7 @@ impl Pending<'_> {
 pub(crate) fn is_sequenced(graph: &Graph, group: &GroupSpec) -> bool {
     group.resources.iter().any(|member| {
         let edges = |action| edges_before(graph, member, action).next().is_some();
-        edges(Action::Start) || edges(Action::Stop) || graph.uses_capacity(member)
+        edges(Action::Start) || edges(Action::Stop) || graph.uses_capacity(member) || graph.is_promotable(member)
     })
 }
 
@@ -79,6 +79,22 @@ impl Planner<'_> {
         })
     }
 
+    /// Returns the pending demotion for which the members of a clone instance must wait, from position `kept` on.
+    ///
+    /// A primary that outlives its replicas acknowledges writes that exist only on its own disk. A demotion that is stuck, or that
+    /// is on a silent node, is not waited for, or it would block the shutdown of every other node.
+    pub(super) fn pending_demotion(&self, group: &GroupSpec, kept: usize) -> Option<String> {
+        let node = &self.record.assignments.get(&group.id)?.node;
+        let members = group.resources.iter().take(self.included(group)).skip(kept);
+        let is_replica = |it: &&ResourceSpec| !it.is_right() && self.view.graph.is_promotable(it);
+        members.filter(is_replica).filter(|it| self.record.flag(&it.id, node).is_some()).find_map(|member| {
+            let role = Vertex { promoted: true, ..Vertex::of(member) };
+            let primary = self.pending(&role, Action::Stop).first()?.node;
+            let completes = self.can_complete_before(group, &role, Action::Stop);
+            completes.then(|| format!("{} must be demoted on {primary} first", role.resource))
+        })
+    }
+
     /// Returns the action in progress with which an action of `group` would overlap.
     fn overlap(&self, group: &GroupSpec, edge: &Edge) -> Option<String> {
         [Action::Stop, Action::Start].into_iter().find_map(|action| {
@@ -119,6 +135,7 @@ impl Planner<'_> {
             target.node.as_ref() != Some(node) || position >= target.members.min(served)
         };
         self.record.wants(&group.resources[position].id, node).is_none()
+            || self.view.leaving.contains(node)
             || self.targets.get(&group.id).is_some_and(leaves)
     }
 
@@ -202,8 +219,9 @@ impl Planner<'_> {
                         && (is_issued || self.obstacle_in_place(group, node).is_none_or(|it| it.leave.is_some()))
                 }
             };
+            // A node that shuts down also stops its unmanaged resources.
             is_possible
-                && self.is_managed(group)
+                && (self.is_managed(group) || self.view.leaving.contains(*node))
                 && state != Some(&ResourceState::Blocked)
                 && self.record.outlook(&spec.id, node) != Some(Outlook::Stalled)
         })

@@ -110,7 +110,7 @@ impl Planner<'_> {
     /// Returns what must happen before a group may stop all but its first `kept` members.
     pub(super) fn stop_wait(&self, group: &GroupSpec, target: &Target, kept: usize) -> Option<String> {
         let dependent = self.stops_first(target, kept).map(|later| format!("{} must stop first", later.group));
-        dependent.or_else(|| self.delayed_stop(group, kept))
+        dependent.or_else(|| self.delayed_stop(group, kept)).or_else(|| self.pending_demotion(group, kept))
     }
 
     /// Returns why a group goes to `node`. `cause` applies if the scores alone have decided.

@@ -65,6 +65,21 @@ pub fn play(plan: &Plan, mutant: Option<Mutant>) -> Outcome {
     })
 }
 
+/// Returns fenced nodes with this resources.crm, whose OCF agents keep a journal. No daemon is started.
+pub fn new_world(crm: &str, nodes: usize, seed: u64, driver_monitors: bool, mutant: Option<Mutant>) -> World {
+    let mut layout = Layout::new(nodes);
+    // Heartbeats dominate the cost of a run, so there are few of them.
+    layout.links = vec![LinkKind::Network];
+    let timing = &mut layout.timing;
+    (timing.keepalive, timing.warntime, timing.deadtime, timing.initdead) = (ms(200), ms(500), ms(1000), ms(2000));
+    (layout.stonith, layout.watches) = (true, driver_monitors);
+    layout.add_crm(crm);
+    let mut world = World::new(layout, seed, mutant);
+    world.checkers = Checkers::only(&PROTOCOL_CHECKERS);
+    world.site.journal = Some(Vec::new());
+    world
+}
+
 struct Player<'a> {
     plan: &'a Plan,
     world: World,
@@ -81,16 +96,8 @@ struct Player<'a> {
 
 impl Player<'_> {
     fn new(plan: &Plan, mutant: Option<Mutant>) -> Player<'_> {
-        let mut layout = Layout::new(plan.design.nodes);
-        // Heartbeats dominate the cost of a run, so there are few of them.
-        layout.links = vec![LinkKind::Network];
-        let timing = &mut layout.timing;
-        (timing.keepalive, timing.warntime, timing.deadtime, timing.initdead) = (ms(200), ms(500), ms(1000), ms(2000));
-        (layout.stonith, layout.watches) = (true, plan.driver_monitors);
-        layout.add_crm(&plan.design.misread(mutant).text());
-        let mut world = World::new(layout, plan.seed, mutant);
-        world.checkers = Checkers::only(&PROTOCOL_CHECKERS);
-        world.site.journal = Some(Vec::new());
+        let text = plan.design.misread(mutant).text();
+        let world = new_world(&text, plan.design.nodes, plan.seed, plan.driver_monitors, mutant);
         let (design, rng) = (plan.design.clone(), Rng::new(plan.seed, "crm player"));
         let judge = Judge::new(design.clone());
         Player { plan, world, judge, design, rng, judged: 0, active_at: Timestamp::ZERO, overridden: None }

@@ -18,6 +18,7 @@ mod alone;
 mod claims;
 mod clock;
 mod crowd;
+mod databases;
 mod failover_cost;
 mod groups;
 mod large;
