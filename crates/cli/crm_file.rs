@@ -1,7 +1,7 @@
 //! A file in crm syntax or XML: read, complained about, and completed by what has to be assumed.
 
 use crate::hearthd_check::{Verdict, check};
-use crate::page::{clean, write_out};
+use crate::page::{clean, write_configuration};
 use crate::trouble::{Exit, Trouble};
 use crate::view::counted;
 use hearth_dryrun::Simulation;
@@ -67,6 +67,7 @@ pub(crate) fn of_text(name: String, text: &str) -> Result<File, Trouble> {
     let now = jiff::Zoned::now();
     model.tell_time(now.timestamp().as_second(), i64::from(now.offset().seconds()));
     let source = if is_xml(text) { Source::Xml(hearth_placement::translate(text)) } else { Source::Crm(text.into()) };
+    collect_secrets(source.crm_text());
     let assumed = assume(&mut model, source.crm_text());
     let places = Places::new(text);
     let placed = complaints.into_iter().map(|complaint| {
@@ -93,6 +94,11 @@ pub(crate) fn of_text(name: String, text: &str) -> Result<File, Trouble> {
         return Err(Trouble::new(Exit::Configuration, text).help("put resources into groups"));
     }
     Ok(file)
+}
+
+/// Has the secrets of a text in crm syntax masked in all later output.
+pub(crate) fn collect_secrets(text: &str) {
+    hearth_runtime::secrets::collect(|secrets| secrets.add_files([(hearth_config::FileKind::Crm, text)]));
 }
 
 fn bytes(path: &Path, name: &str) -> Result<Vec<u8>, Trouble> {
@@ -211,7 +217,7 @@ pub(crate) fn translate(path: &Path) -> Result<Exit, Trouble> {
     let file = read(path)?;
     // The comments survive a redirection into resources.crm.
     let comment = |(line, text): &(usize, String)| format!("# INCOMPLETE: line {line} of the XML: {}\n", clean(text));
-    write_out(&(file.left_out().iter().map(comment).collect::<String>() + file.source.crm_text()))?;
+    write_configuration(&(file.left_out().iter().map(comment).collect::<String>() + file.source.crm_text()))?;
     if file.verdict().is_ok() {
         for (line, text) in file.objections() {
             Trouble::new(Exit::Done, format!("warning: {text}")).print(&format!("{}:{line}", file.name));

@@ -94,6 +94,8 @@ pub(crate) fn events(folder: &Path, first: Option<&TimelineEvent>, wanted: &Want
         if wanted.hides_detail {
             DetailFilter::default().apply(&mut events);
         }
+        // Earlier releases have stored the passwords of node checks unmasked.
+        hearth_runtime::secrets::collect_names(events.iter().map(|event| &event.subject).collect::<BTreeSet<_>>());
         count += events.len();
         found.push(events);
         if is_oldest_wanted {

@@ -108,8 +108,18 @@ impl Page {
     }
 }
 
-/// Writes to stdout. Returns false once the reader has gone, which is no failure.
+/// Writes to stdout, with secrets masked. Returns false once the reader has gone, which is no failure.
 pub(crate) fn write_out(text: &str) -> Result<bool, Trouble> {
+    write_unmasked(&hearth_runtime::secrets::mask(text))
+}
+
+/// Writes text that must remain a working configuration. It is masked only on a terminal, and not when redirected into a file.
+pub(crate) fn write_configuration(text: &str) -> Result<bool, Trouble> {
+    if std::io::stdout().is_terminal() { write_out(text) } else { write_unmasked(text) }
+}
+
+/// Writes to stdout like [`write_out`], but leaves the masking to the caller.
+pub(crate) fn write_unmasked(text: &str) -> Result<bool, Trouble> {
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Ok(()) => Ok(true),

@@ -60,6 +60,6 @@ impl Trouble {
         for line in &self.help {
             let _ = writeln!(text, "  {}", clean(line));
         }
-        let _ = std::io::stderr().write_all(text.as_bytes());
+        let _ = std::io::stderr().write_all(hearth_runtime::secrets::mask(&text).as_bytes());
     }
 }

@@ -80,3 +80,37 @@ fn corosync_becomes_ha_cf_and_sbd_points_to_the_shared_disk() {
     }
     assert!(written(directory.path(), "resources.crm").contains("primitive shop"));
 }
+
+/// Harm: a preview in a ticket, or a file that every user can read, has the password of a check or of a fence device.
+#[test]
+fn passwords_are_only_in_files_that_others_cannot_read() {
+    let scripts = "global_defs {\n script_user root\n}\n\
+        vrrp_script cache {\n script \"/usr/bin/redis-cli -a hushcache ping\"\n}\n\
+        vrrp_script page {\n script \"curl -H 'Authorization: Bearer hushpage' http://127.0.0.1/\"\n}\n";
+    let hook = "cache\n page\n }\n notify_master \"/bin/tell --token hushhook\"\n}";
+    let keepalived = scripts.to_owned() + &INSTANCE.replace("PRIORITY", "100").replace("proxy\n }\n}", hook);
+    let cib = "primitive pdu stonith:fence_apc params ip=192.0.2.9 cookie=hushpdu pcmk_host_list=\"db1 db2\"\n\
+        primitive db ocf:heartbeat:mysql params replication_passwd=\"hush db\"\n";
+    let files = [("k.conf", keepalived.as_str()), ("corosync.conf", COROSYNC), ("cib", cib)];
+    for (words, passwords) in [
+        (["keepalived", "lb1=k.conf", "lb2"], &["hushcache", "hushpage", "hushhook"][..]),
+        (["pacemaker", "corosync.conf", "cib"], &["hushpdu", "hush db"]),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let (code, report) = import(directory.path(), &files, &words);
+        assert_eq!(code, Some(0), "{report}");
+        let mut command = Command::new(env!("CARGO_BIN_EXE_hearth"));
+        let preview = command.current_dir(directory.path()).args(["import"]).args(words).arg("-v").output().unwrap();
+        let shown = report + &String::from_utf8_lossy(&[preview.stdout, preview.stderr].concat());
+        assert!(shown.contains("Passwords are masked") && !shown.contains("hush"), "{shown}");
+        for password in passwords {
+            let found =
+                Command::new("grep").args(["-rl", password]).arg(directory.path().join("new")).output().unwrap();
+            let paths = String::from_utf8(found.stdout).unwrap();
+            assert!(!paths.is_empty(), "{password} was lost");
+            for path in paths.lines() {
+                assert_eq!(std::fs::metadata(path).unwrap().permissions().mode() & 0o077, 0, "{path}");
+            }
+        }
+    }
+}

@@ -49,7 +49,7 @@ pub(crate) fn run(program: &str, socket: &Path, arguments: &[String]) -> Option<
         }
     };
     // What an agent reads is the value as it was given.
-    Some(if crate::page::write_out(&text).is_ok() { code } else { FAILED })
+    Some(if crate::page::write_unmasked(&text).is_ok() { code } else { FAILED })
 }
 
 /// Prints the version of Pacemaker whose interface agents get. Their libraries only call `crm_node -n` for the node's name if this

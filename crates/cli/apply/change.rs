@@ -7,7 +7,7 @@ use super::install::{Installed, install};
 use crate::configure::{Plan, confirmed, section};
 use crate::page::{clean_lines, write_out};
 use crate::trouble::{Exit, Trouble};
-use hearth_config::{Bridge, Config, Hidden, Sources};
+use hearth_config::{Bridge, Config, Sources};
 use hearth_control::{CONFIG_BYTES_MAX, ConfigFiles, FileCheck};
 use hearth_runtime::{files, with_files};
 use std::collections::BTreeSet;
@@ -57,14 +57,8 @@ pub(super) fn run(cluster: &Cluster<'_>, goal: Goal, options: &ChangeOptions) ->
         write_out(&if options.json { json(cluster, None, None, options) } else { text })?;
         return Ok(Exit::False);
     };
-    // The name of a resource of haresources includes its arguments, and those may be passwords.
-    let mut hidden = Hidden::default();
-    hidden.learn(change.config.resources.resources().map(|(_, spec)| spec.id.as_str()));
-    let before = parse(cluster, &options.directory, &change.before.1)?;
-    hidden.learn(before.iter().flat_map(|it| it.resources.resources()).map(|(_, spec)| spec.id.as_str()));
-    let print = |text: &str| write_out(&hidden.shown(text));
     if !options.json {
-        print(&change.text())?;
+        write_out(&change.text())?;
     }
     let mut installed = None;
     if !options.dry_run {
@@ -74,9 +68,9 @@ pub(super) fn run(cluster: &Cluster<'_>, goal: Goal, options: &ChangeOptions) ->
         installed = Some(install(cluster, &change, Duration::from_secs(options.timeout))?);
     }
     match &installed {
-        _ if options.json => print(&json(cluster, Some(&change), installed.as_ref(), options))?,
-        Some(installed) => print(&installed.text(cluster))?,
-        None => print("Dry run: nothing was changed.\n")?,
+        _ if options.json => write_out(&json(cluster, Some(&change), installed.as_ref(), options))?,
+        Some(installed) => write_out(&installed.text(cluster))?,
+        None => write_out("Dry run: nothing was changed.\n")?,
     };
     match installed.and_then(|installed| installed.problem) {
         Some(problem) => {

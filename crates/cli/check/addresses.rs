@@ -1,7 +1,7 @@
 //! How clients reach each virtual IP that needs more than ARP, and what that setup survives.
 
 use super::promise::span;
-use hearth_config::{Config, FileKind, Medium, Provider, masked};
+use hearth_config::{Config, Medium, Provider};
 use hearth_types::ResourceSpec;
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ pub(super) fn explain(config: &Config) -> Vec<String> {
     lines.extend((!routed.is_empty()).then(|| format!("On lo of one owner: {}. {routing}", routed.join(", "))));
     for line in &addressing.anycast {
         let ips: Vec<String> = line.addresses.iter().map(|address| address.ip.to_string()).collect();
-        let checks: Vec<String> = line.checks.iter().map(|it| masked(FileKind::Haresources, &it.attribute)).collect();
+        let checks: Vec<&str> = line.checks.iter().map(|it| it.attribute.as_str()).collect();
         let condition = match checks.is_empty() {
             true => "even if its service is down, because the line has no needs::".to_owned(),
             false => format!("that passes {}", checks.join(" and ")),
@@ -82,7 +82,7 @@ fn assigned(config: &Config, provider: &Provider) -> String {
          nodes test their credentials every {}. If the provider does not answer, the service keeps running, but the address \
          cannot move.{split}",
         provider.address.ip,
-        masked(FileKind::Haresources, &provider.word),
+        provider.word,
         span(provider.interval),
         span(provider.standby_interval())
     )

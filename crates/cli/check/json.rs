@@ -3,7 +3,7 @@
 use super::forecast::Forecast;
 use super::{fault, promise, understood};
 use crate::trouble::{Exit, Trouble};
-use hearth_config::{ClusterConfig, Complaint, Config, FenceDevice, FileKind, Level, PingTarget, Sources};
+use hearth_config::{ClusterConfig, Complaint, Config, FenceDevice, Level, PingTarget, Sources};
 use hearth_runtime::files;
 use hearth_types::{GroupSpec, NodeName};
 use serde_json::{Value, json};
@@ -75,15 +75,14 @@ fn of_ping(target: &PingTarget) -> Value {
 }
 
 fn of_group(config: &Config, forecast: &Forecast<'_>, group: &GroupSpec, machine: &files::System) -> Value {
-    let masked = |text: &str| hearth_config::masked(FileKind::Haresources, text);
     let home = forecast.home(group).unwrap_or_else(|| understood::home(config, group));
     let nodes: Vec<&str> = home.nodes.into_iter().map(NodeName::as_str).collect();
     let resource = |resource: &hearth_types::ResourceSpec| {
-        json!({ "id": masked(resource.id.as_str()), "agent": masked(&resource.agent_of_class()),
-                "does": masked(&understood::what(resource, machine)) })
+        json!({ "id": resource.id.as_str(), "agent": resource.agent_of_class(),
+                "does": understood::what(resource, machine) })
     };
     json!({
-        "id": masked(group.id.as_str()), "nodes": nodes,
+        "id": group.id.as_str(), "nodes": nodes,
         "fails_back": home.fails_back,
         "resources": group.resources.iter().map(resource).collect::<Vec<_>>(),
     })
@@ -99,12 +98,11 @@ fn of_device(device: &FenceDevice) -> Value {
 }
 
 fn of_faults(config: &Config, forecast: &Forecast<'_>) -> Vec<Value> {
-    let masked = |text: &String| hearth_config::masked(FileKind::Haresources, text);
     let all = || config.resources.groups.iter().map(|group| group.id.to_string()).collect::<Vec<_>>();
     let fault = |outcome: fault::Outcome| {
         let groups = if outcome.groups.is_empty() { all() } else { outcome.groups };
         json!({ "fault": outcome.fault.as_str(), "served": outcome.served, "text": outcome.text,
-                "groups": groups.iter().map(masked).collect::<Vec<_>>() })
+                "groups": groups })
     };
     fault::outcomes(config, forecast).into_iter().map(fault).collect()
 }

@@ -2,7 +2,7 @@
 
 use super::forecast::{Forecast, Home};
 use crate::page::Page;
-use hearth_config::{Config, Environment, FenceDevice, FileKind, PingTarget};
+use hearth_config::{Config, Environment, FenceDevice, PingTarget};
 use hearth_runtime::files::System;
 use hearth_types::resource::check::Schedule;
 use hearth_types::{AgentClass, AutoFailback, GroupSpec, NodeName, ResourceKind, ResourceSpec, ScriptName};
@@ -31,10 +31,10 @@ pub(super) fn write(page: &mut Page, config: &Config, forecast: &Forecast<'_>, m
         page.put(&format!("  * {line}")).end();
         for resource in &group.resources {
             let line = format!("      {:<40} {}", resource.id.to_string(), what(resource, machine));
-            page.put(&hearth_config::masked(FileKind::Haresources, &line)).end();
+            page.put(&line).end();
         }
         for (word, effect) in observers(config, group) {
-            page.put(&hearth_config::masked(FileKind::Haresources, &format!("      {word:<40} {effect}"))).end();
+            page.put(&format!("      {word:<40} {effect}")).end();
         }
     }
     if cluster.fencing.is_configured() {
@@ -114,12 +114,9 @@ pub(crate) fn what(resource: &ResourceSpec, machine: &System) -> String {
             format!("virtual servers of {}", hearth_runtime::director::file_of(resource).unwrap_or_default())
         }
         ResourceKind::Script => {
-            // What names a password is known by its place among the arguments.
-            let all: Vec<&str> = [&resource.agent].into_iter().chain(resource.own_args()).map(String::as_str).collect();
-            let all = hearth_config::masked(FileKind::Haresources, &all.join("::"));
             // Of the primitives of resources.crm, only OCF agents and scripts of resource.d receive parameters.
             let is_told = resource.id.as_str().contains("::") || resource.class != AgentClass::Lsb;
-            let told = all.split("::").skip(1).filter(|told| is_told && !told.is_empty());
+            let told = resource.own_args().filter(|told| is_told && !told.is_empty());
             let told = told.map(|told| format!(" {told}")).collect::<String>();
             match ScriptName::of(&resource.agent) {
                 ScriptName::Plain(name) => match machine.script(name) {

@@ -179,6 +179,7 @@ impl<'a> Change<'a> {
         directory: &'a Path,
     ) -> Result<Change<'a>, Trouble> {
         let old = read(directory)?.crm.unwrap_or_default();
+        crate::crm_file::collect_secrets(&text);
         let mut change = Change { socket, directory, name, old, new: text };
         change.restore_masks()?;
         if update {

@@ -1,7 +1,7 @@
 //! `hearth configure from-haresources`: what haresources says, in crm syntax.
 
 use super::read;
-use crate::page::write_out;
+use crate::page::write_configuration;
 use crate::trouble::{Exit, Trouble};
 use hearth_config::{Level, parse};
 use hearth_runtime::files;
@@ -29,7 +29,7 @@ pub(super) fn from_haresources(directory: &Path) -> Result<Exit, Trouble> {
     if config.resources.auto_failback == AutoFailback::Off {
         text.push_str("rsc_defaults resource-stickiness=inf\n");
     }
-    write_out(&text)?;
+    write_configuration(&text)?;
     Ok(Exit::Done)
 }
 

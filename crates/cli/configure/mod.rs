@@ -13,7 +13,7 @@ pub(crate) use change::confirmed;
 pub(crate) use masks::starred;
 pub(crate) use plan::{Plan, section};
 
-use crate::page::write_out;
+use crate::page::write_unmasked;
 use crate::trouble::{Exit, Trouble};
 use clap::{Args, Subcommand};
 use hearth_runtime::files;
@@ -145,9 +145,10 @@ pub(crate) fn written(directory: &Path) -> Result<String, Trouble> {
 }
 
 fn show(directory: &Path, ids: &[String]) -> Result<Exit, Trouble> {
+    // `load` restores only these masks. Any other would replace a value with stars.
     let text = masks::masked(&written(directory)?);
     if ids.is_empty() {
-        write_out(&text)?;
+        write_unmasked(&text)?;
         return Ok(Exit::Done);
     }
     let names = |definition: &str| {
@@ -159,6 +160,6 @@ fn show(directory: &Path, ids: &[String]) -> Result<Exit, Trouble> {
     if found.is_empty() {
         return Err(Trouble::new(Exit::False, format!("resources.crm does not mention {}", ids.join(", "))));
     }
-    write_out(&found)?;
+    write_unmasked(&found)?;
     Ok(Exit::Done)
 }

@@ -89,6 +89,12 @@ impl Item {
         self.find(keyword).flat_map(|list| &list.take().children).map(Item::take)
     }
 
+    /// Adds the passwords in the commands of this statement and of its block. A command may be one quoted word, or all words.
+    pub(crate) fn collect_secrets(&self, secrets: &mut hearth_config::Secrets) {
+        self.words.iter().chain([&self.words.join(" ")]).for_each(|command| secrets.add_command(command));
+        self.children.iter().for_each(|child| child.collect_secrets(secrets));
+    }
+
     /// Appends the findings of the block. `explain` gives the finding of a statement that nothing has marked, which then
     /// covers its whole block.
     pub(crate) fn collect(&self, explain: &dyn Fn(&Item) -> (Verdict, String), out: &mut Vec<Finding>) {

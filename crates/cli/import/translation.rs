@@ -1,7 +1,10 @@
 //! The result of an import: Hearth's files, and a finding for every line of the old ones.
 
+use crate::configure::starred;
 use crate::page::{clean, clean_lines};
 use crate::trouble::{Exit, Trouble};
+use hearth_config::FileKind;
+use hearth_runtime::secrets;
 use serde::{Deserialize, Serialize};
 use std::fmt::Write as _;
 
@@ -39,6 +42,12 @@ impl OutputFile {
     pub(crate) fn new(name: &str, text: String, mode: u32) -> OutputFile {
         OutputFile { name: name.to_owned(), text, mode }
     }
+
+    fn masked(&self) -> String {
+        // Of a fence device, even a parameter that is not known to be a password is masked.
+        let is_crm = self.name == FileKind::Crm.name();
+        secrets::mask(&if is_crm { starred(&self.text) } else { self.text.clone() })
+    }
 }
 
 /// The files and the report.
@@ -54,6 +63,15 @@ impl Translation {
         self.findings.push(Finding { place: String::new(), verdict, text: text.into() });
     }
 
+    /// Collects the secrets in the files, and restricts each file that has one to its owner.
+    pub(crate) fn protect_secrets(&mut self) {
+        let named = |kind: FileKind| Some((kind, self.files.iter().find(|it| it.name == kind.name())?.text.as_str()));
+        secrets::collect(|secrets| {
+            secrets.add_files([FileKind::HaCf, FileKind::Haresources].into_iter().filter_map(named))
+        });
+        self.files.iter_mut().filter(|file| file.masked() != file.text).for_each(|file| file.mode &= 0o700);
+    }
+
     pub(crate) fn is_refused(&self) -> bool {
         self.findings.iter().any(|finding| finding.verdict == Verdict::Refused)
     }
@@ -67,10 +85,15 @@ impl Translation {
         }
     }
 
+    /// Returns the preview of all files.
     pub(crate) fn files_text(&self) -> String {
-        let file =
-            |file: &OutputFile| format!("==> /etc/ha.d/{} <==\n{}\n\n", file.name, clean_lines(file.text.trim_end()));
-        self.files.iter().map(file).collect()
+        let file = |file: &OutputFile| {
+            format!("==> /etc/ha.d/{} <==\n{}\n\n", file.name, clean_lines(file.masked().trim_end()))
+        };
+        let has_masks = self.files.iter().any(|file| file.masked() != file.text);
+        let note = has_masks
+            .then(|| "Passwords are masked in this preview, but not in the files that are written.\n\n".to_owned());
+        self.files.iter().map(file).chain(note).collect()
     }
 
     /// Returns the findings, the most serious last.

@@ -110,6 +110,7 @@ pub(super) fn make(nodes: &mut Nodes, from: Manager) -> Result<Plan, Trouble> {
     let mut files = translation.files;
     files.extend((from != Manager::Heartbeat).then(new_authkeys).transpose()?);
     let inspection = require_all_nodes(nodes, &files)?;
+    hearth_runtime::secrets::collect_names(inspection.groups.iter().map(|group| &group.name));
     if from != Manager::Pacemaker && inspection.deadtime < DEADTIME_MIN {
         let text = format!(
             "{from} fails over in less than {DEADTIME_MIN:?}, which leaves too little time to stop it on all nodes"

@@ -3,7 +3,7 @@
 //! A recording holds inputs, and with each a checksum of all outputs so far. While the checksums match, a replay produces exactly the
 //! events of the daemon that recorded it. From the first mismatch on it may produce events that never happened.
 
-use super::outputs::{events as events_of, hide_passwords, timeline};
+use super::outputs::{collect_secrets, events as events_of, next_step, timeline};
 use hearth_control::{Reply, Request, TimelineEvent};
 use hearth_controller::{Controller, Input, Output};
 use hearth_recording::Replay;
@@ -31,23 +31,22 @@ pub(crate) fn events(files: &[PathBuf]) -> Vec<TimelineEvent> {
 fn of_part(bytes: &[u8]) -> Option<Vec<TimelineEvent>> {
     let mut replay = Replay::new(bytes).ok()?;
     let (head, node) = (replay.head()?, replay.controller()?);
+    collect_secrets(Some(node));
     let mut found = Vec::new();
     if matches!(head.begin, hearth_recording::Begin::Checkpoint(_)) && node.can_be_cloned() {
         found = remembered(node.clone(), replay.now());
         for event in &mut found {
             (event.wall_ms, event.run) = (replay.wall_ms(Timestamp(event.at_ns)), Some(head.incarnation.to_string()));
         }
-        hide_passwords(&mut found, Some(node));
     }
     let mut is_exact = true;
     // Damage further on, or the cut of a daemon that was killed, takes nothing from what comes before it.
-    while let Ok(Some(step)) = replay.step() {
+    while let Ok(Some(step)) = next_step(&mut replay) {
         is_exact &= step.agrees;
         let confirmed = events_of(&step).filter(|event| is_exact || INPUT_EVENTS.contains(&event.name.as_str()));
         let mut events: Vec<TimelineEvent> = confirmed.map(|event| timeline(event, &replay)).collect();
         if !events.is_empty() {
             events.iter_mut().for_each(|event| event.cause = event.cause.filter(|_| is_exact));
-            hide_passwords(&mut events, replay.controller());
             found.append(&mut events);
         }
     }

@@ -16,7 +16,7 @@ use crate::trouble::{Exit, Trouble};
 use hearth_control::TimelineEvent;
 use hearth_recording::{Replay, Step};
 use jiff::civil::{DateTime, Time};
-use outputs::{events, hide_passwords, timeline};
+use outputs::{collect_secrets, events, next_step, timeline};
 use serde_json::json;
 use std::fs::File;
 use std::io::Read;
@@ -30,6 +30,7 @@ pub(crate) fn run(options: &ReplayOptions, look: &Look) -> Result<Exit, Trouble>
     };
     let trouble = |error| load::refused(&options.file, error);
     let replay = Replay::new(&bytes).map_err(trouble)?;
+    collect_secrets(replay.controller());
     let until = match &options.until {
         None => Until::End,
         Some(text) => Until::parse(text, &replay, look).map_err(|text| {
@@ -41,7 +42,7 @@ pub(crate) fn run(options: &ReplayOptions, look: &Look) -> Result<Exit, Trouble>
     }
     let mut telling = Telling { replay, drawing: Drawing::default(), differs: None, inputs: 0, is_over: false, look };
     while !until.is_passed(&telling.replay) {
-        let Some(step) = telling.replay.step().map_err(trouble)? else {
+        let Some(step) = next_step(&mut telling.replay).map_err(trouble)? else {
             telling.is_over = !matches!(until, Until::End);
             break;
         };
@@ -139,10 +140,7 @@ impl Telling<'_> {
             }
             self.differs = Some(Step { outputs: step.outputs.clone(), input: step.input.clone(), ..*step });
         }
-        let mut told: Vec<TimelineEvent> = events(step).map(|event| timeline(event, &self.replay)).collect();
-        if !told.is_empty() {
-            hide_passwords(&mut told, self.replay.controller());
-        }
+        let told: Vec<TimelineEvent> = events(step).map(|event| timeline(event, &self.replay)).collect();
         text.push_str(&if options.json { json_lines(&told)? } else { self.drawing.draw(&told, 0, self.look) });
         Ok(text)
     }

@@ -1,9 +1,9 @@
 //! Converts the outputs of a replay to timeline events.
 
-use hearth_config::Hidden;
 use hearth_control::TimelineEvent;
-use hearth_controller::{Controller, Event, Output};
-use hearth_recording::{Replay, Step};
+use hearth_controller::{Controller, Event, Input, Output};
+use hearth_recording::{Replay, ReplayError, Step};
+use hearth_runtime::secrets;
 
 pub(super) fn events(step: &Step) -> impl Iterator<Item = &Event> {
     step.outputs.iter().filter_map(|output| match output {
@@ -17,18 +17,21 @@ pub(super) fn timeline(event: &Event, replay: &Replay<'_>) -> TimelineEvent {
     TimelineEvent { run, wall_ms: replay.wall_ms(event.at), ..event.into() }
 }
 
-/// A recording has names as they are, with the passwords that people put into them: stars are shown.
-pub(super) fn hide_passwords(events: &mut [TimelineEvent], node: Option<&Controller>) {
-    let mut hidden = Hidden::default();
-    hidden.learn(node.into_iter().flat_map(Controller::resource_names));
-    // Some have left the files since.
-    hidden.learn(events.iter().map(|event| event.subject.as_str()));
-    if !hidden.is_empty() {
-        for event in events {
-            (event.subject, event.text) = (hidden.shown(&event.subject), hidden.shown(&event.text));
-            if let Some(assignment) = &mut event.assignment {
-                assignment.reason = hidden.shown(&assignment.reason);
-            }
-        }
+/// Has the secrets of a replayed node masked in all later output. A recording contains them unmasked.
+pub(super) fn collect_secrets(node: Option<&Controller>) {
+    if let Some(node) = node {
+        secrets::collect_config(node.config());
+        secrets::collect_names(node.resource_names());
     }
+}
+
+/// Replays the next input, and collects the secrets that it has brought.
+pub(super) fn next_step(replay: &mut Replay<'_>) -> Result<Option<Step>, ReplayError> {
+    let files = |replay: &Replay<'_>| replay.controller().map(Controller::resource_files);
+    let (before, step) = (files(replay), replay.step()?);
+    let is_reconfigured = |step: &Step| matches!(*step.input, Input::Reconfigured(_) | Input::Installed { .. });
+    if files(replay) != before || step.as_ref().is_some_and(is_reconfigured) {
+        collect_secrets(replay.controller());
+    }
+    Ok(step)
 }

@@ -1,6 +1,6 @@
 //! Going through a recording by hand: forwards, backwards, to a moment, with the state at each.
 
-use super::outputs::{events, timeline};
+use super::outputs::{events, next_step, timeline};
 use super::{Until, diff, words};
 use crate::clock;
 use crate::page::{Look, Page, Tone, clean, write_out};
@@ -122,7 +122,7 @@ impl<'a> Session<'a> {
     }
 
     fn step(&mut self) -> Result<Option<Step>, Trouble> {
-        let step = self.replay.step().map_err(self.refused)?;
+        let step = next_step(&mut self.replay).map_err(self.refused)?;
         if let Some(step) = step.as_ref().filter(|step| !step.agrees) {
             self.differs.get_or_insert(step.number);
         }

@@ -68,7 +68,7 @@ impl Archive {
     fn checked(&self, content: Content) -> Option<Vec<u8>> {
         let text = match content {
             Content::Recording(recording) => return (!recording.contains(&self.secrets)).then_some(recording.bytes),
-            Content::Text(bytes) => self.secrets.mask(&bytes),
+            Content::Text(bytes) => self.secrets.mask_foreign(&bytes),
             Content::Json(value) => format!("{:#}\n", self.masked(value)),
             Content::JsonLines(values) => values.into_iter().map(|value| format!("{}\n", self.masked(value))).collect(),
         };
@@ -77,7 +77,7 @@ impl Archive {
 
     /// Masks the strings of a document one by one, so that it remains valid JSON.
     fn masked(&self, value: Value) -> Value {
-        let mask = |text: String| self.secrets.mask(text.as_bytes());
+        let mask = |text: String| self.secrets.mask_foreign(text.as_bytes());
         match value {
             Value::String(text) => mask(text).into(),
             Value::Array(values) => values.into_iter().map(|value| self.masked(value)).collect(),

@@ -44,7 +44,8 @@ impl Configuration {
                 _ => {}
             }
         }
-        archive.secrets.add_files(&files);
+        archive.secrets.add_files(files.iter().map(|(kind, text)| (*kind, text.as_str())));
+        files.iter().for_each(|(kind, text)| archive.secrets.add_comments(*kind, text));
         for text in parameter_files.iter().filter_map(|path| this.read(path)) {
             archive.secrets.add_parameter_file(&text);
         }

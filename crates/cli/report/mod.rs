@@ -88,6 +88,7 @@ fn add_timeline(socket: &Path, archive: &mut Archive) {
     let all = earlier::Wanted { last: None, subject: None, since: 0, hides_detail: false };
     let earlier = earlier::folder(socket).map(|folder| earlier::events(&folder, current.first(), &all));
     let events = earlier.unwrap_or_default().events.into_iter().chain(current);
+    let events = events.inspect(|event| archive.secrets.add_name(&event.subject));
     let events: Vec<_> = events.map(|event| serde_json::json!(event)).collect();
     if !events.is_empty() {
         archive.add("timeline.jsonl", Content::JsonLines(events));

@@ -67,6 +67,7 @@ impl Recording {
             Item::Head(head) => match &head.begin {
                 Begin::Checkpoint(checkpoint) => self.add_cbor(&checkpoint.0),
                 Begin::Start(start) => {
+                    self.strings.extend(start.config.words().map(String::from));
                     self.add_json(serde_json::to_value(start).map_err(|error| ReadError::Unknown(error.to_string()))?);
                 }
             },
@@ -74,6 +75,11 @@ impl Recording {
                 Input::Packet { message: Message::Segment(segment), .. } if segment.number > 0 => {
                     let channel = channels.entry((segment.from.clone(), segment.incarnation, segment.session));
                     channel.or_default().insert(segment.number, Segment::clone(&segment));
+                }
+                // The arguments of a hook are separate strings, in which no password can be recognized.
+                Input::Reconfigured(config) | Input::Installed { config, .. } => {
+                    self.strings.extend(config.words().map(String::from));
+                    self.add_cbor(&bytes);
                 }
                 _ => self.add_cbor(&bytes),
             },

@@ -1,5 +1,6 @@
-//! What in a file is a secret, or may be meant as one: it is shown to nobody, whatever is wrong with the line that holds it.
+//! Locates the secrets in configuration files, also in lines that are invalid. [`Secrets`] collects their values.
 
+mod commands;
 mod known;
 mod redact;
 mod search;
@@ -62,7 +63,7 @@ const OPEN: &[&str] = &[
     "vmware_type",
 ];
 /// What names of secrets have in them.
-const SPEAKS: &[&str] = &["pass", "pwd", "secret", "token", "key", "credential", "community"];
+const SPEAKS: &[&str] = &["pass", "pwd", "secret", "token", "key", "credential", "community", "bearer"];
 const METHODS: [&str; 5] = ["sha256", "aes-siv", "sha1", "md5", "crc"];
 /// Secrets of one line that are looked for in what is said about it.
 const OF_A_LINE: usize = 64;
@@ -230,34 +231,49 @@ fn speaks(name: &str) -> bool {
     is_alone(&name) || SPEAKS.iter().any(|part| name.contains(part))
 }
 
-/// Secrets in a word whose arguments stand behind `::`, as haresources has them.
+/// Finds the secrets in a word of haresources, whose arguments are separated by `::`.
 pub(crate) fn in_word(text: &str) -> Vec<Range<usize>> {
-    let (mut found, mut start, mut named) = (Vec::new(), 0, false);
-    // `-u NAME -pSECRET`, as clients of databases have it.
-    let has_user = text.split("::").any(|part| part.starts_with("-u"));
-    for (position, part) in text.split("::").enumerate() {
-        let end = start + part.len();
-        let glued = has_user && part.starts_with("-p") && part.len() > 2 && part[2..].parse::<u16>().is_err();
-        if core::mem::take(&mut named) {
-            found.push(start..end);
-        } else if glued {
-            found.push(start + 2..end);
-        } else {
-            found.extend(in_argument(part).into_iter().map(|it| start + it.start..start + it.end));
-            let alone = !part.contains(['=', ':']) && position > 0;
-            // `-p::5432` is a port.
-            let is_text = || text.split("::").nth(position + 1).is_some_and(|next| next.parse::<u16>().is_err());
-            let flag = part.starts_with('-') && (speaks(part) || (has_user && part == "-p" && is_text()));
-            named = alone && (ALONE.contains(&part) || flag);
-        }
-        start = end + 2;
+    let mut start = 0;
+    let argument = |text| {
+        let word = Word { text, span: start..start + str::len(text) };
+        start = word.span.end + 2;
+        word
+    };
+    let arguments: Vec<Word<'_>> = text.split("::").map(argument).collect();
+    let mut found = commands::in_command(&arguments);
+    for Word { text, span } in &arguments {
+        found.extend(in_argument(text).into_iter().map(|it| span.start + it.start..span.start + it.end));
     }
-    found
+    apart(found)
+}
+
+/// Returns the span of the path and query of a URL.
+fn url_path(url: &str) -> Option<Range<usize>> {
+    let (_, path) = url.split_once("://")?.1.split_once('/')?;
+    Some(url.len() - path.len()..url.len())
+}
+
+/// Finds the URL paths in an `alert` line of ha.cf. The path of a webhook is its token.
+fn webhook_paths(words: &[Word<'_>]) -> Vec<Range<usize>> {
+    let is_alert = words.first().is_some_and(|first| canonical(first.text) == Some("alert"));
+    let path = |word: &Word<'_>| {
+        let path = url_path(word.text.trim_end_matches(['"', '\'']))?;
+        Some(word.span.start + path.start..word.span.start + path.end)
+    };
+    words.iter().filter(|_| is_alert).filter_map(path).collect()
+}
+
+/// Returns a span without the pair of quotes that encloses it.
+fn without_quotes(text: &str, span: Range<usize>) -> Range<usize> {
+    match text[span.clone()].as_bytes() {
+        [first @ (b'"' | b'\''), .., last] if first == last => span.start + 1..span.end - 1,
+        _ => span,
+    }
 }
 
 /// `name=value` with commas or semicolons between them, `pass:value`, and `user:password@machine`.
 fn in_argument(text: &str) -> Vec<Range<usize>> {
-    let (mut found, mut begin) = (spans::in_urls(text), 0);
+    let (mut found, mut begin) = ([spans::in_urls(text), spans::in_url_paths(text)].concat(), 0);
     while let Some(at) = text[begin..].find('=').map(|at| begin + at) {
         let name = text[begin..at].rsplit([',', ':', ';', '"', '\'', '?', '&']).next().unwrap_or("");
         // The value of a harmless parameter may contain further ones: `options=password=...`.
@@ -291,9 +307,16 @@ fn value_length(text: &str) -> usize {
     text.match_indices([',', ';', '&']).find(ends).map_or(text.len(), |(at, _)| at)
 }
 
-/// Whether a word names a secret and holds it.
-pub(crate) fn holds_secret(word: &str) -> bool {
-    !elsewhere(word, 0).is_empty()
+/// Returns true if a word of haresources contains a secret.
+pub fn holds_secret(word: &str) -> bool {
+    !in_word(word).is_empty()
+}
+
+/// Returns true if a file contains a secret, so that other users must not read it.
+pub fn file_holds_secret(kind: FileKind, text: &str) -> bool {
+    let mut secrets = Secrets::default();
+    secrets.add_files([(kind, text)]);
+    secrets.occur_in(text.as_bytes())
 }
 
 /// What of a word of a fence device is hidden: a value whose name is not known to be harmless, and whatever has no name.
@@ -323,6 +346,7 @@ fn of_ha_cf(text: &str) -> Vec<Range<usize>> {
         let goes_on = directive.is_none() && device;
         device = goes_on || low.starts_with("ston") || directive == Some("env");
         found.extend(elsewhere(line, start));
+        found.extend(webhook_paths(&all));
         if !device {
             // `password X`: the line of another kind of file.
             let is_named = directive.is_none() && speaks(first.text);

@@ -2,6 +2,7 @@
 
 mod devices;
 
+use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -55,6 +56,16 @@ impl Config {
     pub fn is_gated(&self) -> bool {
         self.cluster.gate && !self.resources.is_witness(&self.cluster.local)
     }
+
+    /// Returns the names of all resources, node checks, hooks and providers. In haresources, a name includes the arguments.
+    pub fn words(&self) -> impl Iterator<Item = Cow<'_, str>> {
+        let resources = self.resources.resources().map(|(_, resource)| resource.id.as_str());
+        let anycast = self.addressing.anycast.iter().flat_map(|line| &line.checks);
+        let checks = self.graph.checks().values().flatten().chain(anycast).map(|check| check.attribute.as_str());
+        let providers = self.addressing.providers.values().map(|provider| provider.word.as_str());
+        let hooks = self.hooks.values().flatten().map(|hook| Cow::Owned(hook.word()));
+        resources.chain(checks).chain(providers).map(Cow::Borrowed).chain(hooks)
+    }
 }
 
 /// A program that is called when the state of a group changes on this node.
@@ -66,6 +77,13 @@ pub struct Hook {
     pub args: Vec<String>,
     /// The longest time of one call.
     pub timeout: Duration,
+}
+
+impl Hook {
+    /// Returns its word of haresources.
+    pub fn word(&self) -> String {
+        self.args.iter().fold(alloc::format!("notify::{}", self.program), |word, argument| word + "::" + argument)
+    }
 }
 
 /// What ha.cf says.

@@ -1,6 +1,6 @@
 //! Passwords in haresources, in all the ways in which people put them there: none is shown.
 
-use hearth_config::{FileKind, Hidden, Secrets, masked, redacted};
+use hearth_config::{FileKind, Secrets, file_holds_secret, masked, redacted};
 
 /// Harm: who reads the output of a check over somebody's shoulder, or in a ticket, knows the password of the database.
 #[test]
@@ -59,40 +59,114 @@ fn what_is_no_password_is_shown() {
     }
 }
 
-/// Harm: a password that haresources made part of a name stands in status, logs and recordings.
+/// Harm: a check passes its password as its tool expects it, and the status shows it.
 #[test]
-fn a_name_is_shown_without_its_password_wherever_it_stands() {
-    let mut hidden = Hidden::default();
-    hidden.learn(["web", "10.0.0.50/24/eth0:web", "db::/etc/db.conf"]);
-    assert!(hidden.is_empty());
-    hidden.learn(["db::--password=hidden", "dump::-q::--password::hid\"den::/srv", "db::-uroot::-phidden"]);
+fn the_password_options_of_common_tools_are_known() {
+    for command in [
+        "redis-cli -h db -a hush ping",
+        "timeout 2 /usr/bin/valkey-cli -ahush ping",
+        "/opt/check_redis.sh -a hush",
+        "curl -fsu monitor:hush http://127.0.0.1/",
+        "curl --user=monitor:hush http://127.0.0.1/",
+        "curl -umonitor:hush -p http://127.0.0.1/",
+        "curl -H X-Api-Key:hush http://127.0.0.1/",
+        "curl --oauth2-bearer hush http://127.0.0.1/",
+        "mysqladmin -phush ping",
+        "env MYSQL_PWD=hush mariadb-admin ping",
+        "ldapsearch -xw hush -b dc=example",
+        "snmpget -v2c -c hush switch sysUpTime.0",
+        "ipmitool -U admin -P hush power status",
+        "sshpass -p hush ssh -p 22 db true",
+        "smbclient -U ops%hush -L files",
+        "etcdctl --user root:hush endpoint health",
+        "sqlplus -L monitor/hush@db",
+        "probe --api-key hush",
+    ] {
+        let (word, mut secrets) = (format!("needs::{}", command.replace(' ', "::")), Secrets::default());
+        assert_eq!(masked(FileKind::Haresources, &word), word.replace("hush", "****"));
+        let line = format!("script \"{command}\"");
+        secrets.add_command(&line);
+        assert_eq!(secrets.mask(&line), line.replace("hush", "****"));
+    }
+    let (line, mut secrets) =
+        (r#"sh -c "curl -H 'Authorization: Bearer hush' -u 'ops:two words'""#, Secrets::default());
+    secrets.add_command(line);
+    assert_eq!(secrets.mask(line), line.replace("hush", "****").replace("two words", "*********"));
+    let hook = "notify::/bin/post::https://chat.example.org/hooks/T0/8fJq2LmZ04xPw7Rt5YbN";
+    assert!(masked(FileKind::Haresources, hook).ends_with("/hooks/T0/********************"));
+    for harmless in [
+        "needs::redis-cli::-p::6379::ping",
+        "needs::psql::-U::ops::--no-password::-l",
+        "needs::docker::exec::-u::33:33::web::true",
+        "needs::ping::-a::-c::1::gateway",
+        "needs::curl::-H::Host:shop::--key::/etc/a.pem::http://127.0.0.1/health/ready",
+    ] {
+        assert_eq!(masked(FileKind::Haresources, harmless), harmless);
+    }
+}
+
+/// Harm: a password that haresources made part of a name is in the status and the log.
+#[test]
+fn a_name_is_masked_and_can_be_used_in_that_form() {
+    let mut secrets = Secrets::default();
+    for name in ["db::--password=hidden", "dump::-q::--password::hid\"den::/srv", "db::-uroot::-phidden", "x::pw=für\\"]
+    {
+        secrets.add_name(name);
+    }
     for (open, shown) in [
         (
             "db::--password=hidden failed: db said `--password=hidden`",
             "db::--password=****** failed: db said `--password=******`",
         ),
-        ("script:db::--password=hidden", "script:db::--password=******"),
         ("dump::-q::--password::hid\"den::/srv", "dump::-q::--password::*******::/srv"),
         (r#"{"args":["-q","--password","hid\"den","/srv"]}"#, r#"{"args":["-q","--password","********","/srv"]}"#),
-        ("\u{82}\u{6a}--password\u{67}hid\"den", "\u{82}\u{6a}--password\u{67}*******"),
+        (r#"["x::pw=für\\"]"#, r#"["x::pw=******"]"#),
         ("db::-uroot::-phidden", "db::-uroot::-p******"),
         ("a hidden line of web", "a hidden line of web"),
     ] {
-        assert_eq!(hidden.shown(open), shown);
-        assert_eq!(hidden.shown(shown), shown);
+        assert_eq!(secrets.mask(open), shown);
+        assert_eq!(secrets.mask(shown), shown);
     }
-    let revealed = |request: &str| {
-        let mut bytes = request.as_bytes().to_vec();
-        hidden.reveal(&mut bytes);
-        String::from_utf8(bytes).unwrap()
-    };
-    assert_eq!(revealed(r#"["db::--password=******"]"#), r#"["db::--password=hidden"]"#);
-    assert_eq!(revealed(r#"["db::--password=***"]"#), r#"["db::--password=***"]"#);
-    // Which of the two is meant is not known: none.
-    hidden.learn(["db::--password=second"]);
-    let mut bytes = br#"["db::--password=******"]"#.to_vec();
-    hidden.reveal(&mut bytes);
-    assert_eq!(bytes, br#"["db::--password=******"]"#);
+    assert_eq!(secrets.restore_names(r#"["db::--password=******"]"#), r#"["db::--password=hidden"]"#);
+    assert_eq!(secrets.restore_names(r#"["db::--password=***"]"#), r#"["db::--password=***"]"#);
+    secrets.add_name("db::--password=second");
+    assert_eq!(secrets.restore_names(r#"["db::--password=******"]"#), r#"["db::--password=******"]"#);
+}
+
+/// Harm: a weak password makes the status unreadable, or gives itself away by the names that it hides.
+#[test]
+fn a_password_that_is_also_a_name_is_masked_only_after_its_label() {
+    let mut secrets = Secrets::default();
+    let haresources = "node-1 db::--password=node-1 app::--password=failed web::--password=walnut-7";
+    secrets.add_files([(FileKind::HaCf, "node node-1 node-2"), (FileKind::Haresources, haresources)]);
+    assert_eq!(
+        secrets.mask(r#"{"health":"failed","text":"db::--password=node-1 is on node-1. walnut-7"}"#),
+        r#"{"health":"failed","text":"db::--password=****** is on node-1. ********"}"#
+    );
+    assert_eq!(secrets.mask_foreign(b"wrong password failed"), "wrong password ***");
+}
+
+#[test]
+fn the_rest_of_a_secret_is_masked_in_truncated_output() {
+    let mut secrets = Secrets::default();
+    secrets.add_name("db::--password=walnut-tree");
+    assert!(secrets.mask_foreign(format!("{} walnut-t", "x".repeat(200)).as_bytes()).ends_with("x ***"));
+    assert_eq!(secrets.mask_foreign(b"a walnut"), "a walnut");
+}
+
+#[test]
+fn a_file_holds_a_secret_only_if_it_has_one() {
+    for (kind, text, expected) in [
+        (FileKind::HaCf, "node a b\nbcast eth0\nalert MailTo ops@example.org\n", false),
+        (FileKind::HaCf, "alert /bin/post https://chat/hooks/hush\n", true),
+        (FileKind::HaCf, "env HCLOUD_TOKEN=hush\n", true),
+        (FileKind::Haresources, "a 10.0.0.50 needs::redis-cli::ping\n", false),
+        (FileKind::Haresources, "a 10.0.0.50 needs::redis-cli::-a::x::ping\n", true),
+        (FileKind::Crm, "primitive web apache params configfile=/etc/web.conf\n", false),
+        (FileKind::Crm, "primitive db mysql params test_passwd=\"a \\\"b\"\n", true),
+    ] {
+        assert_eq!(file_holds_secret(kind, text), expected, "{text}");
+    }
 }
 
 #[test]
@@ -119,7 +193,7 @@ fn a_redacted_copy_has_no_comments_and_no_unknown_lines() {
 fn a_known_secret_is_found_however_a_program_prints_it() {
     let mut secrets = Secrets::default();
     let crm = r#"primitive db Db params password="Grü'n \"&\\ 7x" pin=4711 token=0123456789abcdefghij passive=true"#;
-    secrets.add_files(&[(FileKind::Crm, crm.into())]);
+    secrets.add_files([(FileKind::Crm, crm)]);
     let wide: Vec<u8> = r#"Grü'n "&\ 7x"#.encode_utf16().flat_map(u16::to_le_bytes).collect();
     for form in [
         r#"Grü'n "&\ 7x"#.as_bytes(),
@@ -133,12 +207,12 @@ fn a_known_secret_is_found_however_a_program_prints_it() {
         b"4711",
         b"0123456789abcd",
     ] {
-        assert_eq!(secrets.mask(&[b"<", form, b">"].concat()), "<***>", "{}", String::from_utf8_lossy(form));
+        assert_eq!(secrets.mask_foreign(&[b"<", form, b">"].concat()), "<***>", "{}", String::from_utf8_lossy(form));
     }
     // Base64 of the token after zero, one and two other bytes.
     for form in ["MDEyMzQ1Njc4OWFiY2RlZmdoaWo=", "OjAxMjM0NTY3ODlhYmNkZWZnaGlq", "dTowMTIzNDU2Nzg5YWJjZGVmZ2hpag=="] {
         assert!(secrets.occur_in(form.as_bytes()), "{form}");
     }
     let harmless = "pid 147110 true OCF_RESKEY_ip=192.0.2.1 keyfile=/etc/a.pem systemd:pg@15 http://h:80/a@b";
-    assert_eq!(secrets.mask(harmless.as_bytes()), harmless);
+    assert_eq!(secrets.mask_foreign(harmless.as_bytes()), harmless);
 }

@@ -121,13 +121,19 @@ impl Controller {
         self.node.view().status(now)
     }
 
-    /// Names of all resources of which this node's files or the record speak: people have put passwords into some.
+    /// Returns the names of the resources and node checks in the cluster state, which may contain passwords. They can differ from
+    /// those in this node's files.
     pub fn resource_names(&self) -> impl Iterator<Item = &str> {
         let record = self.node.cluster.ledger().record();
-        let models = record.map(|record| &*record.model).into_iter().chain([&self.node.cluster.config().resources]);
-        let resources = models.flat_map(|model| &model.groups).flat_map(|group| &group.resources);
+        let resources = record.into_iter().flat_map(|record| record.model.resources()).map(|(_, spec)| &spec.id);
         let orphans = record.into_iter().flat_map(|record| record.orphans.keys());
-        resources.map(|resource| &resource.id).chain(orphans).map(|id| id.as_str())
+        let checks = self.node.cluster.graph().checks().values().flatten().map(|check| check.attribute.as_str());
+        resources.chain(orphans).map(|id| id.as_str()).chain(checks)
+    }
+
+    /// Returns the configuration in this node's files.
+    pub fn config(&self) -> &Config {
+        self.node.cluster.config()
     }
 
     /// Says which resources those are: equal as long as their files are the same.

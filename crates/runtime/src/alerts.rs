@@ -4,8 +4,8 @@
 //! other script. What waits is bounded, and what does not fit is reported as not told at once.
 
 use crate::clock;
-use crate::hidden;
 use crate::messages::Post;
+use crate::secrets;
 use hearth_agents::{alert, script::Scripts};
 use hearth_controller::{Alert, Input};
 use hearth_types::AlertId;
@@ -103,8 +103,9 @@ impl Alerts {
             ("CRM_alert_timestamp_epoch", (wall_us / 1_000_000).to_string()),
             ("CRM_alert_timestamp_usec", (wall_us % 1_000_000).to_string()),
         ];
-        let mask = |value: String| OsString::from(hidden::shown(&value));
-        all.extend(alert.environment().into_iter().chain(more).map(|(name, value)| (name.to_owned(), mask(value))));
+        // The script needs the real recipient, which may be the URL of a webhook.
+        let masked = alert.environment().into_iter().map(|(name, value)| (name, secrets::mask(&value)));
+        all.extend(masked.chain(more).map(|(name, value)| (name.to_owned(), value.into())));
         all.into_iter().map(|(name, value)| (name.into(), value)).collect()
     }
 }

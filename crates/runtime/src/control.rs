@@ -5,9 +5,9 @@ mod outage_histograms;
 mod state_disk;
 
 use crate::clock;
-use crate::hidden;
 use crate::messages::Post;
 use crate::reload::{Job, Outcome};
+use crate::secrets;
 use availability::Availability;
 use hearth_control::{FileOperation, Reply, Request, TimelineEvent};
 use hearth_controller::Input;
@@ -233,10 +233,7 @@ impl Client {
         let mut reader = BufReader::new(reader);
         loop {
             let line = match tokio::time::timeout(self.askers.patience, line(&mut reader)).await {
-                Ok(Ok(Some(mut line))) => {
-                    hidden::reveal(&mut line);
-                    line
-                }
+                Ok(Ok(Some(line))) => str::from_utf8(&line).map(|it| secrets::restore_names(it).into()).unwrap_or(line),
                 Ok(Ok(None)) | Err(_) => return,
                 Ok(Err(error)) => {
                     let reply = refused(&error.to_string(), None);
@@ -365,13 +362,13 @@ async fn line(reader: &mut BufReader<OwnedReadHalf>) -> io::Result<Option<Vec<u8
 }
 
 async fn write(writer: &mut OwnedWriteHalf, reply: &Reply) -> io::Result<()> {
-    let mut text = serde_json::to_vec(reply)?;
+    let mut text = serde_json::to_string(reply)?;
     // A dry run would take a masked password for a changed one.
     if !matches!(reply, Reply::State { .. } | Reply::Files { .. }) {
-        hidden::hide(&mut text);
+        text = secrets::mask(&text);
     }
-    text.push(b'\n');
-    tokio::time::timeout(PATIENCE, writer.write_all(&text)).await?
+    text.push('\n');
+    tokio::time::timeout(PATIENCE, writer.write_all(text.as_bytes())).await?
 }
 
 async fn say_no(stream: UnixStream, reason: &str, help: &str) {

@@ -9,7 +9,6 @@ mod obey;
 use crate::addresses::{LeaseEnd, ListInbox};
 use crate::clock;
 use crate::gatekeeper::Gatekeeper;
-use crate::hidden;
 use crate::messages::{Mailbox, News, Persist, Reloaded, ToMain};
 use crate::peers::PeerAddresses;
 use crate::priority::Priority;
@@ -130,7 +129,7 @@ impl Loop {
         voice.media.follow(this.core.peers.local().clone(), this.core.controller.keepalive());
         voice.mend(false);
         drop(voice);
-        hidden::learn(this.core.controller.resource_names());
+        crate::secrets::collect_names(this.core.controller.resource_names());
         this.feed(Input::Deadline);
         this.tell_trigger();
         Ok(this)

@@ -5,7 +5,7 @@
 //! sees the gap in their numbers. A line that a crash has cut short is skipped.
 
 use crate::clock;
-use crate::hidden;
+use crate::secrets;
 use hearth_control::TimelineEvent;
 use hearth_controller::Event;
 use hearth_types::Incarnation;
@@ -66,9 +66,9 @@ impl History {
     /// Queues an event, with passwords masked as in the log. Never blocks.
     pub(crate) fn append(&self, event: &Event) {
         let mut event = TimelineEvent::from(event);
-        (event.subject, event.text) = (hidden::shown(&event.subject), hidden::shown(&event.text));
+        (event.subject, event.text) = (secrets::mask(&event.subject), secrets::mask(&event.text));
         if let Some(assignment) = &mut event.assignment {
-            assignment.reason = hidden::shown(&assignment.reason);
+            assignment.reason = secrets::mask(&assignment.reason);
         }
         stamp(&mut event);
         let _ = self.commands.try_send(Command::Append(event));
@@ -233,7 +233,7 @@ mod tests {
     fn a_stalled_disk_blocks_nobody_and_no_password_is_queued() {
         let (commands, stalled) = mpsc::sync_channel(1);
         let (history, name) = (History { commands }, "shop::--password=quince-12");
-        hidden::learn([name]);
+        secrets::collect_names([name]);
         (1..=3).for_each(|id| history.append(&event(id, name)));
         let Ok(Command::Append(queued)) = stalled.try_recv() else { panic!("nothing was queued") };
         assert!(queued.text.starts_with("shop::") && !format!("{queued:?}").contains("quince"), "{queued:?}");

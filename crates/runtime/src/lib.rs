@@ -26,7 +26,6 @@ mod fence_timeouts;
 mod fences;
 pub mod files;
 mod gatekeeper;
-mod hidden;
 pub mod history;
 mod hooks;
 mod later;
@@ -53,6 +52,7 @@ mod rounds;
 #[allow(dead_code, reason = "only the heartbeat and the ring are of use here")]
 mod samples;
 mod sealed;
+pub mod secrets;
 mod self_fence;
 mod setup;
 mod shared_disk;

@@ -1,8 +1,10 @@
 //! Log lines: one table from event to level and fields; to the journal, a file, or stderr; bounded per second.
 
-use crate::hidden;
+mod masking;
+
 use hearth_config::Logging;
 use hearth_controller::{Event, Severity};
+use masking::Masking;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -20,9 +22,9 @@ use tracing_subscriber::util::SubscriberInitExt;
 const BURST: u32 = 200;
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Writes to standard error. Unlike `eprint!`, it does not panic if that is a file on a full disk.
+/// Writes to standard error, with secrets masked. Unlike `eprint!`, it does not panic if that is a file on a full disk.
 pub fn print_error(text: &str) {
-    let _ = io::stderr().write_all(text.as_bytes());
+    let _ = io::stderr().write_all(crate::secrets::mask(text).as_bytes());
 }
 
 /// A file that lines go to, which may be another one from one line to the next.
@@ -100,10 +102,7 @@ impl Log {
             let (writer, log, open) = (slot.clone(), log.clone(), slot.clone());
             let wanted = dynamic_filter_fn(move |line, _| (always || log.wants(line.level())) && open.file().is_some());
             layers.push(
-                tracing_subscriber::fmt::layer()
-                    .with_ansi(false)
-                    .with_target(false)
-                    .with_writer(writer)
+                Masking(tracing_subscriber::fmt::layer().with_ansi(false).with_target(false).with_writer(writer))
                     .with_filter(wanted.with_max_level_hint(LevelFilter::DEBUG))
                     .boxed(),
             );
@@ -113,14 +112,15 @@ impl Log {
         let wanted = dynamic_filter_fn(move |line, _| rest.wants(line.level())).with_max_level_hint(LevelFilter::DEBUG);
         let journal = std::env::var_os("JOURNAL_STREAM").and_then(|_| tracing_journald::layer().ok());
         match journal {
-            Some(journal) => layers.push(journal.with_syslog_identifier("hearthd".into()).with_filter(wanted).boxed()),
+            Some(journal) => {
+                layers.push(Masking(journal.with_syslog_identifier("hearthd".into())).with_filter(wanted).boxed())
+            }
             None => layers.push(
-                tracing_subscriber::fmt::layer()
-                    .with_target(false)
-                    .with_ansi(false)
-                    .with_writer(std::io::stderr)
-                    .with_filter(wanted)
-                    .boxed(),
+                Masking(
+                    tracing_subscriber::fmt::layer().with_target(false).with_ansi(false).with_writer(std::io::stderr),
+                )
+                .with_filter(wanted)
+                .boxed(),
             ),
         }
         if tracing_subscriber::registry().with(layers).try_init().is_err() {
@@ -212,7 +212,7 @@ impl EventLog {
         if !self.limit.passes(event.severity) {
             return;
         }
-        let (subject, text) = (hidden::shown(&event.subject), hidden::shown(&event.text));
+        let (subject, text) = (&event.subject, &event.text);
         let (id, cause) = (event.id.0, event.cause.map_or(0, |cause| cause.0));
         macro_rules! line {
             ($level:ident) => {

@@ -118,7 +118,7 @@ impl Post {
 
     /// Hands over an input.
     pub(crate) fn input(&self, mut input: Input) {
-        crate::hidden::mask_output(&mut input);
+        crate::secrets::mask_program_output(&mut input);
         self.send(News::Input(Box::new(input)));
     }
 }

@@ -8,7 +8,7 @@ mod keeper;
 mod tests;
 
 use crate::clock;
-use crate::hidden;
+use crate::secrets;
 use hearth_controller::{Controller, Input, Output, Start};
 use hearth_recording::{Begin, Check, Head};
 use hearth_types::Timestamp;
@@ -73,7 +73,7 @@ impl Recorder {
         // The state may have names that are in no file any more.
         let texts = start.state.iter().chain(&start.log).chain(&start.volatile);
         let words = texts.flat_map(|text| text.split('"')).filter(|word| word.contains("::"));
-        let seals = Arc::new(AtomicBool::new(hidden::learn_files(&start.config) | hidden::learn(words)));
+        let seals = Arc::new(AtomicBool::new(secrets::collect_config(&start.config) | secrets::collect_names(words)));
         let head = Head {
             version: start.version.clone(),
             node: start.config.cluster.local.clone(),

@@ -6,7 +6,6 @@ pub(crate) use job::{Edit, Job, Outcome};
 
 use crate::deploy::{config_files, edit, with_files};
 use crate::files::{self, NOT_STARTED};
-use crate::hidden;
 use crate::log::Opened;
 use crate::media::{self, Ready};
 use crate::messages::{MayReload, News, Post, Reloaded};
@@ -82,7 +81,6 @@ impl Fresh {
         check.warnings = notes.split("\n\n").map(str::to_owned).collect();
         // The last one only counts them.
         check.warnings.pop();
-        hidden::learn_files(&config);
         if let Some(Edit::List(change)) = edit
             && config.cluster.nodes != change.applied_to(&old.cluster.nodes)
         {
@@ -190,7 +188,7 @@ pub async fn try_new_checks(
     let scripts = &crate::setup::scripts(new, folders);
     let runs = checks.into_iter().map(|(name, timeout)| async move {
         let reason = hearth_agents::node_check::run_once(scripts, name, timeout.min(READ_WITHIN)).await.err()?;
-        Some((name.to_owned(), reason))
+        Some((name.to_owned(), crate::secrets::mask_foreign(&reason)))
     });
     futures_util::future::join_all(runs.collect::<Vec<_>>()).await.into_iter().flatten().collect()
 }
@@ -214,7 +212,12 @@ fn apply_edit(
             require_unedited(running)?;
             let text = with_devices_of(text, &read.crm.take().unwrap_or_default());
             read.crm = Some(text.clone());
-            Ok(Some(replacing(folders.config.join("resources.crm"), text.into_bytes())))
+            crate::secrets::collect_sources(read);
+            let path = folders.config.join("resources.crm");
+            Ok(Some(Box::new(move || {
+                files::protect(&path, hearth_config::FileKind::Crm, &text)?;
+                files::replace(&path, text.as_bytes())
+            })))
         }
         Edit::Check(files) | Edit::Version { files, .. } => {
             let has_edits = edit::has_edits(&folders, &on_disk, &running.sources);
@@ -382,5 +385,5 @@ pub(crate) fn changes(old: &Config, new: &Config, review: &Review) -> Vec<String
     if changed.is_empty() {
         changed.push("nothing differs".into());
     }
-    changed.iter().map(|line| hidden::shown(line)).collect()
+    changed
 }

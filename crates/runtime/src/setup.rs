@@ -77,7 +77,9 @@ pub(crate) fn parsed(sources: &Sources, folders: &Folders) -> Result<(Config, St
 /// Returns the configuration with its rendered warnings, or all diagnostics if any is an error.
 pub(crate) fn evaluated(sources: &Sources, parsed: hearth_config::Parsed) -> Result<(Config, String), DaemonError> {
     let text = files::render(sources, &parsed.complaints, false);
-    parsed.config.iter().for_each(crate::hidden::learn_secrets);
+    if let Some(config) = &parsed.config {
+        crate::secrets::collect_config(config);
+    }
     match parsed.config {
         Some(config) if parsed.complaints.iter().all(|complaint| complaint.level < Level::Error) => Ok((config, text)),
         _ => Err(DaemonError::Complaints(text)),

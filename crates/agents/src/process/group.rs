@@ -25,7 +25,12 @@ impl Group {
         // Machines that share a kernel may share the hierarchy; their processes have numbers of their own.
         let machine = fs::read_link("/proc/self/ns/pid").unwrap_or_default();
         let cluster = hash(&format!("{cluster} {}", machine.display()));
-        Some(Group { path: base.join(format!("hearth-{cluster:016x}")).join(file_name(resource)) })
+        let directory = base.join(format!("hearth-{cluster:016x}"));
+        // Every user can read the name of a control group, and the arguments of a resource may be passwords.
+        let path = directory.join(file_name(resource.split("::").next().unwrap_or_default(), resource));
+        // A service that release 0.2.0 or earlier has started is in a group whose name includes the arguments.
+        let former = directory.join(file_name(resource, resource));
+        Some(Group { path: if former != path && former.exists() { former } else { path } })
     }
 
     /// Returns the processes of the group at a path from the top of the hierarchy, as systemd names it.
@@ -155,10 +160,10 @@ fn place(mounts: &str, own: &str, kind: Hierarchy) -> Option<PathBuf> {
     })
 }
 
-/// A name for a file that is different for different resources and can be read by people.
-fn file_name(resource: &str) -> String {
+/// Returns a file name that begins with `label` and is different for different resources.
+fn file_name(label: &str, resource: &str) -> String {
     let plain = |letter: char| letter.is_ascii_alphanumeric() || "-_:".contains(letter);
-    let readable: String = resource.chars().map(|letter| if plain(letter) { letter } else { '_' }).take(100).collect();
+    let readable: String = label.chars().map(|letter| if plain(letter) { letter } else { '_' }).take(100).collect();
     format!("{readable}.{:08x}", hash(resource) as u32)
 }
 
@@ -196,8 +201,8 @@ mod tests {
 
     #[test]
     fn resources_whose_names_look_alike_have_groups_of_their_own() {
-        assert_ne!(file_name("db::a/b"), file_name("db::a_b"));
-        assert!(file_name("db::/srv").starts_with("db::_srv."));
-        assert!(file_name(&"x".repeat(4000)).len() < 255);
+        assert_ne!(file_name("db", "db::a/b"), file_name("db", "db::a_b"));
+        assert!(file_name("db::/srv", "db::/srv").starts_with("db::_srv."));
+        assert!(file_name(&"x".repeat(4000), "x").len() < 255);
     }
 }

@@ -33,6 +33,7 @@ impl Node {
     /// Reads the configuration of a node.
     pub(crate) fn read(name: &str, path: &Path, files: &mut dyn Files) -> Result<Node, Trouble> {
         let root = source::read(name, path, files).map_err(|reason| Trouble::new(Exit::Configuration, reason))?;
+        hearth_runtime::secrets::collect(|secrets| root.collect_secrets(secrets));
         let commands = root.find("vrrp_script").flat_map(|script| script.find("script"));
         let paths = commands.filter_map(|it| it.word(1).split_whitespace().next()).filter(|path| path.starts_with('/'));
         let texts = paths.filter_map(|path| Some((path.to_owned(), files.read(Path::new(path)).ok()?)));
@@ -103,6 +104,7 @@ pub(crate) fn translate(nodes: &[Node]) -> Result<Translation, Trouble> {
     translation.files =
         vec![OutputFile::new("ha.cf", ha_cf, 0o644), OutputFile::new("haresources", haresources, 0o644)];
     translation.files.extend(balancers.into_iter().chain(extras.scripts));
+    translation.protect_secrets();
     for node in nodes {
         node.globals().for_each(drop);
         node.root.collect(&keywords::explain, &mut translation.findings);

@@ -44,18 +44,10 @@ pub(super) fn comments(kind: FileKind, text: &str) -> Vec<Range<usize>> {
     lines(text).filter_map(comment).collect()
 }
 
-/// Finds what else to mask in a line of ha.cf: all of an unknown line, and the path of a webhook, which is its token.
-pub(super) fn in_directive(words: &[Word<'_>]) -> Vec<Range<usize>> {
-    let (Some(first), Some(last)) = (words.first(), words.last()) else { return Vec::new() };
-    let path = |word: &Word<'_>| {
-        let (_, path) = word.text.split_once("://")?.1.split_once('/')?;
-        Some(word.span.end - path.len()..word.span.end)
-    };
-    match canonical(first.text) {
-        None => core::iter::once(first.span.start..last.span.end).collect(),
-        Some("alert") => words.iter().filter_map(path).collect(),
-        Some(_) => Vec::new(),
-    }
+/// Returns the span of a line of ha.cf if its directive is unknown.
+pub(super) fn in_directive(words: &[Word<'_>]) -> Option<Range<usize>> {
+    let (first, last) = (words.first()?, words.last()?);
+    canonical(first.text).is_none().then_some(first.span.start..last.span.end)
 }
 
 fn in_crm(text: &str) -> Vec<Range<usize>> {

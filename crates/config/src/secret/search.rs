@@ -10,12 +10,66 @@ use core::ops::Range;
 const SHORT: usize = 6;
 /// A prefix of this many characters counts as a match, because long output is truncated.
 const PREFIX: usize = 12;
+/// The output of a program is cut at this length or later, possibly in the middle of a secret.
+const TRUNCATED: usize = 200;
+/// A prefix of this many characters counts as a match at the end of output that may have been cut.
+const TRUNCATED_PREFIX: usize = 3;
+/// A value of this length is no ordinary word, whatever its characters.
+const LONG: usize = 16;
+
+/// The author of a text.
+#[derive(Clone, Copy)]
+pub(super) enum Origin<'a> {
+    /// Hearth, with the names that must stay readable.
+    Own(&'a BTreeSet<String>),
+    /// Another program, which may print a secret anywhere and in any form.
+    Foreign,
+}
+
+/// The places in which a string counts as a secret.
+#[derive(Clone, Default)]
+pub(super) struct Needle {
+    /// It counts in any text if one of these precedes it, such as `password=` or `-a `.
+    labels: BTreeSet<String>,
+    /// It counts anywhere in Hearth's own text, because it cannot be mistaken for an ordinary word.
+    is_distinctive: bool,
+    /// It counts anywhere in the text of other programs.
+    is_foreign: bool,
+}
+
+impl Needle {
+    /// Returns the needle for a value that follows the text `before` in the configuration.
+    pub(super) fn of_own_text(before: &str, value: &str) -> Needle {
+        let before = before.trim_end_matches(['"', '\'', '\\']);
+        let is_name = |it: char| it.is_ascii() && is_in_name(it as u8);
+        let (head, separator) = before.split_at(before.trim_end_matches(|it| !is_name(it)).len());
+        let name = &head[head.trim_end_matches(is_name).len()..];
+        // Separate arguments are printed as in haresources, in a shell or in a JSON array.
+        let is_separate = separator == "::" || separator.starts_with(char::is_whitespace);
+        let separators = [separator].into_iter().chain(["::", " ", "\","].into_iter().filter(|_| is_separate));
+        let labels = separators.filter(|_| !name.is_empty()).map(|it| format!("{name}{it}")).collect();
+        let is_mixed =
+            value.contains(char::is_alphabetic) && value.contains(|it: char| !it.is_alphabetic() && it != '_');
+        Needle { labels, is_distinctive: value.len() >= LONG || (value.len() >= SHORT && is_mixed), is_foreign: false }
+    }
+
+    pub(super) fn of_foreign_text() -> Needle {
+        Needle { is_foreign: true, ..Needle::default() }
+    }
+
+    fn is_labelled(&self, before: &[u8]) -> bool {
+        let quotes = before.iter().rev().take(8).take_while(|byte| b"\"'\\".contains(byte)).count();
+        self.labels.iter().any(|label| before[..before.len() - quotes].ends_with(label.as_bytes()))
+    }
+}
 
 /// The strings to search for.
 #[derive(Clone, Default)]
 pub(super) struct Needles {
     /// Indexed by [`bucket`] of the first byte.
-    buckets: BTreeMap<u8, BTreeSet<String>>,
+    buckets: BTreeMap<u8, BTreeMap<String, Needle>>,
+    /// One bit for each bucket that matters in Hearth's own text. Most clusters have none, and their output is not searched.
+    own_buckets: u128,
 }
 
 /// ASCII letters and digits are never escaped. All other characters share one bucket.
@@ -23,23 +77,49 @@ fn bucket(byte: u8) -> u8 {
     if byte.is_ascii_alphanumeric() { byte } else { 0 }
 }
 
+/// Returns true for the characters of the name of a node, resource or option.
+pub(super) fn is_in_name(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"-_.".contains(&byte)
+}
+
 impl Needles {
-    pub(super) fn add(&mut self, needle: String) {
-        if let Some(first) = needle.bytes().next() {
-            self.buckets.entry(bucket(first)).or_default().insert(needle);
-        }
+    pub(super) fn add(&mut self, value: String, needle: Needle) {
+        let Some(first) = value.bytes().next().map(bucket) else { return };
+        self.own_buckets |= u128::from(needle.is_distinctive || !needle.labels.is_empty()) << first;
+        let known = self.buckets.entry(first).or_default().entry(value).or_default();
+        known.labels.extend(needle.labels);
+        known.is_distinctive |= needle.is_distinctive;
+        known.is_foreign |= needle.is_foreign;
+    }
+
+    pub(super) fn merge(&mut self, other: Needles) {
+        other.buckets.into_values().flatten().for_each(|(value, needle)| self.add(value, needle));
     }
 
     /// Returns the matches in order. Overlapping matches are merged.
-    pub(super) fn find(&self, text: &[u8]) -> Vec<Range<usize>> {
+    pub(super) fn find(&self, text: &[u8], origin: Origin<'_>) -> Vec<Range<usize>> {
         let (mut found, mut scratch) = (Vec::new(), Default::default());
-        for (start, byte) in text.iter().enumerate() {
-            for needle in self.buckets.get(&bucket(*byte)).into_iter().flatten() {
-                let Some(end) = match_end(needle, text, start, &mut scratch) else { continue };
-                let is_glued =
-                    |at: Option<usize>| at.and_then(|at| text.get(at)).is_some_and(u8::is_ascii_alphanumeric);
-                let needs_boundary = needle.len() < SHORT || needle.bytes().all(|byte| byte.is_ascii_digit());
-                if !(needs_boundary && (is_glued(start.checked_sub(1)) || is_glued(Some(end)))) {
+        let is_foreign = matches!(origin, Origin::Foreign);
+        let buckets = if is_foreign { u128::MAX } else { self.own_buckets };
+        if buckets == 0 {
+            return found;
+        }
+        let is_glued = |at: Option<usize>| at.and_then(|at| text.get(at)).is_some_and(u8::is_ascii_alphanumeric);
+        for (start, byte) in text.iter().enumerate().filter(|(_, byte)| buckets >> bucket(**byte) & 1 == 1) {
+            for (value, needle) in self.buckets.get(&bucket(*byte)).into_iter().flatten() {
+                let counts_anywhere = if is_foreign { needle.is_foreign } else { needle.is_distinctive };
+                if !may_begin(value, &text[start..]) || !(counts_anywhere || needle.is_labelled(&text[..start])) {
+                    continue;
+                }
+                let is_truncated = is_foreign && text.len() >= TRUNCATED;
+                let Some(end) = match_end(value, (text, is_truncated), start, &mut scratch) else { continue };
+                let needs_boundary = value.len() < SHORT || value.bytes().all(|byte| byte.is_ascii_digit());
+                let is_public = || matches!(origin, Origin::Own(names) if names.contains(name_at(text, start..end)));
+                let is_unlabelled_match =
+                    || counts_anywhere && !(needs_boundary && is_glued(start.checked_sub(1))) && !is_public();
+                if !(needs_boundary && is_glued(Some(end)))
+                    && (needle.is_labelled(&text[..start]) || is_unlabelled_match())
+                {
                     found.push(start..end);
                 }
             }
@@ -48,8 +128,30 @@ impl Needles {
     }
 }
 
+/// Rules out most candidates by their second byte, which is much cheaper than [`match_end`].
+fn may_begin(value: &str, text: &[u8]) -> bool {
+    match (value.as_bytes(), text) {
+        ([first, second, ..], [_, seen, ..]) if first.is_ascii_alphanumeric() && second.is_ascii_alphanumeric() => {
+            seen == second || *seen == 0
+        }
+        _ => true,
+    }
+}
+
+/// Returns the whole name that a span is part of.
+fn name_at(text: &[u8], span: Range<usize>) -> &str {
+    let before = text[..span.start].iter().rev().take_while(|byte| is_in_name(**byte)).count();
+    let after = text[span.end..].iter().take_while(|byte| is_in_name(**byte)).count();
+    core::str::from_utf8(&text[span.start - before..span.end + after]).unwrap_or("*").trim_end_matches('.')
+}
+
 /// Returns the end of a match at `start`. A character can have several spellings, so a set of positions is advanced.
-fn match_end(needle: &str, text: &[u8], start: usize, (ends, next): &mut (Vec<usize>, Vec<usize>)) -> Option<usize> {
+fn match_end(
+    needle: &str,
+    (text, is_truncated): (&[u8], bool),
+    start: usize,
+    (ends, next): &mut (Vec<usize>, Vec<usize>),
+) -> Option<usize> {
     ends.clear();
     ends.push(start);
     for (matched, character) in needle.chars().enumerate() {
@@ -60,7 +162,8 @@ fn match_end(needle: &str, text: &[u8], start: usize, (ends, next): &mut (Vec<us
             spellings(character, &text[at..], &mut |length| next.push(at + length));
         }
         if next.is_empty() {
-            return ends.last().copied().filter(|_| matched >= PREFIX);
+            let is_cut = |end: usize| is_truncated && matched >= TRUNCATED_PREFIX && matches!(text[end..], [] | [b'.']);
+            return ends.last().copied().filter(|end| matched >= PREFIX || is_cut(*end));
         }
         next.sort_unstable();
         next.dedup();

@@ -1,5 +1,6 @@
 //! Locates secrets in parameters, comments and free text. Every function returns byte ranges of its input.
 
+use super::commands::in_shell;
 use super::{apart, elsewhere, is_identifier, is_open, speaks};
 use crate::lex::{boolean, lines, words};
 use alloc::string::String;
@@ -12,6 +13,8 @@ pub const MASK: &str = "***";
 
 /// Values of parameters such as `auth` that select a method and are not credentials.
 const AUTH_METHODS: [&str; 6] = ["basic", "md5", "none", "password", "sha", "trust"];
+/// The shortest part of a URL path that is taken for a token. Chat services use 24 characters or more.
+const URL_TOKEN_MIN: usize = 20;
 
 /// Returns the text with [`MASK`] in place of each span. Spans may overlap.
 pub fn mask(text: &str, spans: Vec<Range<usize>>) -> String {
@@ -107,6 +110,23 @@ pub(super) fn in_urls(text: &str) -> Vec<Range<usize>> {
     text.match_indices("://").filter_map(credential).collect()
 }
 
+/// Finds the parts of URL paths that look like the token of a webhook: long, with letters and digits, and no file name.
+pub(super) fn in_url_paths(text: &str) -> Vec<Range<usize>> {
+    let mut found = Vec::new();
+    for word in words(text, 0, false) {
+        let Some(path) = super::url_path(word.text) else { continue };
+        let mut start = word.span.start + path.start;
+        for part in word.text[path].split(['?', '"', '\'']).next().unwrap_or_default().split('/') {
+            let is_mixed = part.contains(|it: char| it.is_ascii_digit()) && part.contains(char::is_alphabetic);
+            if part.len() >= URL_TOKEN_MIN && is_mixed && !part.contains('.') {
+                found.push(start..start + part.len());
+            }
+            start += part.len() + 1;
+        }
+    }
+    found
+}
+
 /// Finds secrets inside a parameter value or a comment: mount options, connection strings, URLs and command lines.
 pub fn embedded(text: &str) -> Vec<Range<usize>> {
     let mut found = labelled(text);
@@ -114,12 +134,7 @@ pub fn embedded(text: &str) -> Vec<Range<usize>> {
     let is_new = |span: &Range<usize>| !found.iter().any(|known| known.start < span.end && span.start < known.end);
     let more: Vec<_> = elsewhere(text, 0).into_iter().filter(is_new).collect();
     found.extend(more);
-    // `mysql -u NAME -pSECRET`
-    let all = words(text, 0, false);
-    if all.iter().any(|word| word.text.starts_with("-u") || word.text.starts_with("--user")) {
-        let is_password = |text: &str| text.strip_prefix("-p").is_some_and(|rest| rest.parse::<u16>().is_err());
-        found.extend(all.iter().filter(|word| is_password(word.text)).map(|word| word.span.start + 2..word.span.end));
-    }
+    found.extend(in_shell(text, 0));
     apart(found)
 }
 

@@ -9,7 +9,7 @@ mod cause;
 mod failover;
 mod shared;
 
-use super::{Askers, hidden};
+use super::Askers;
 use crate::messages::Post;
 use crate::{clock, vault};
 use cause::{Diagnosis, Evidence, FailureCounts};
@@ -106,7 +106,7 @@ impl Askers {
                 if let Some(text) = text {
                     // Who asks for the status does not wait for the disk. One that does not take it costs a figure.
                     let folder = folder.clone();
-                    let write = move || save(&folder, &text, hidden::is_any());
+                    let write = move || save(&folder, &text, crate::secrets::are_in_names());
                     let _ = tokio::task::spawn_blocking(write).await;
                 }
             }
@@ -316,9 +316,8 @@ impl Availability {
 
 /// Writes it down whole, so that a power cut leaves the old or the new. Names may hold passwords.
 pub(crate) fn save(folder: &Path, text: &str, seal: bool) -> std::io::Result<()> {
-    let fresh = folder.join(FILE).with_extension("new");
-    std::fs::write(&fresh, if seal { vault::close(folder, text)? } else { text.to_owned() })?;
-    std::fs::rename(&fresh, folder.join(FILE))
+    let text = if seal { vault::close(folder, text)? } else { text.to_owned() };
+    crate::files::write_private(&folder.join(FILE), text.as_bytes())
 }
 
 impl Served {

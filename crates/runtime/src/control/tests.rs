@@ -167,7 +167,7 @@ fn a_password_in_a_name_is_shown_to_nobody_and_its_name_is_known_by_the_stars() 
     run(async {
         let name = "db::--password=hidden-from-clients";
         let starred = format!("db::--password={}", "*".repeat("hidden-from-clients".len()));
-        hidden::learn([name]);
+        secrets::collect_names([name]);
         let mut daemon = Daemon::start(PATIENCE);
         let mut client = daemon.connect().await;
         client.ask(&Request::Why { resource: starred.clone() }).await;

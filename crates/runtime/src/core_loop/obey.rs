@@ -1,7 +1,6 @@
 //! One input goes through the controller, and what that orders is done here or handed on.
 
 use super::Loop;
-use crate::hidden;
 use crate::messages::{Persist, ToMain};
 use crate::recorder::Recorder;
 use hearth_control::Request;
@@ -25,14 +24,17 @@ impl Loop {
         }
         let controller = &mut self.core.controller;
         let files = controller.resource_files();
+        let is_reconfigured = matches!(input, Input::Reconfigured(_) | Input::Installed { .. });
         let noted = self.core.recorder.as_mut().map(|recorder| {
             recorder.before(now, controller);
             input.clone()
         });
         controller.handle(now, input, &mut out);
-        if controller.resource_files() != files {
+        if is_reconfigured || controller.resource_files() != files {
             // Before anybody is told of new names, or they are written down.
-            let seals = hidden::learn(controller.resource_names());
+            let seals = crate::secrets::collect_names(
+                controller.resource_names().map(Into::into).chain(controller.config().words()),
+            );
             self.core.recorder.iter().filter(|_| seals).for_each(Recorder::seal);
         }
         if let Some((recorder, input)) = self.core.recorder.as_mut().zip(noted) {
@@ -93,7 +95,7 @@ impl Loop {
     /// Ends everything here, when log and recording say why, or a moment later where they hang: nothing else is done here,
     /// for a log on a disk that hangs would keep the machine from its end.
     fn reset(&mut self, what: String) {
-        let (what, (done, all_done)) = (hidden::shown(&what), mpsc::channel::<()>());
+        let (done, all_done) = mpsc::channel::<()>();
         if let Some(recorder) = &mut self.core.recorder {
             recorder.settle(done.clone());
         }

@@ -1,9 +1,9 @@
 //! Replaces the texts that a reload has read by those of a version or of a key rotation, and writes them once they are accepted.
 
 use super::store::Store;
-use crate::files::replace;
+use crate::files::{mode_for, protect, replace};
 use crate::setup::Folders;
-use hearth_config::{KeyMethod, Keys, Sources};
+use hearth_config::{FileKind, KeyMethod, Keys, Sources};
 use hearth_control::{ConfigFiles, KeyStep};
 use std::fmt::Write as _;
 use std::fs::Permissions;
@@ -20,10 +20,12 @@ pub fn config_files(sources: &Sources) -> ConfigFiles {
     files
 }
 
-/// Returns `sources` with the texts of `files`.
+/// Returns `sources` with the texts of `files`, and collects their secrets.
 pub fn with_files(sources: &Sources, files: &ConfigFiles) -> Sources {
     let ConfigFiles { ha_cf, haresources, crm, .. } = files.clone();
-    Sources { ha_cf, haresources, crm, ..sources.clone() }
+    let sources = Sources { ha_cf, haresources, crm, ..sources.clone() };
+    crate::secrets::collect_sources(&sources);
+    sources
 }
 
 fn mode_of(path: &Path) -> Option<u32> {
@@ -42,14 +44,19 @@ pub(crate) fn install(folders: &Folders, on_disk: &ConfigFiles, files: &ConfigFi
     for ((name, old), _) in changed() {
         old.map_or(Ok(()), |text| Store::of(&folders.state).keep_replaced(name, text))?;
     }
-    for (_, (name, new)) in changed() {
+    let kinds = [FileKind::HaCf, FileKind::Haresources, FileKind::Crm];
+    for (kind, ((name, old), (_, new))) in kinds.into_iter().zip(on_disk.texts().into_iter().zip(files.texts())) {
         let path = folders.config.join(name);
+        new.map_or(Ok(()), |text| protect(&path, kind, text))?;
+        if old == new {
+            continue;
+        }
         let Some(text) = new else {
             std::fs::remove_file(&path)?;
             continue;
         };
         // Permissions only narrow, and before a new password is in the file.
-        let wanted = files.modes.get(name).map_or(0o600, |mode| mode & 0o666);
+        let wanted = files.modes.get(name).map_or(0o600, |mode| mode_for(mode & 0o666, kind, text));
         let existing = mode_of(&path);
         if let Some(mode) = existing {
             std::fs::set_permissions(&path, Permissions::from_mode(mode & (wanted | 0o700)))?;

@@ -86,6 +86,7 @@ pub fn read(directory: &Path, name: &str) -> Read {
                 continue;
             }
         };
+        crate::secrets::collect(|secrets| secrets.add_parameter_file(&text));
         let is_short = name.ends_with(ENDING);
         let parsed = if is_short { short::parse(&text, &machine) } else { ldirectord::parse(&text, &machine) };
         let mut faults = parsed.faults;

@@ -19,14 +19,15 @@ pub use survey::survey;
 pub use text::{FILE_MAX, LINES_MAX, WORD_MAX, letters};
 pub(crate) use text::{editable, text as decoded};
 
-use hearth_config::Sources;
+use hearth_config::{FileKind, Sources, file_holds_secret};
 use std::fs::{Metadata, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 /// Reads ha.cf, haresources, resources.crm, authkeys and nodeinfo of `directory`. A file that does not exist is none. In
-/// whatever encoding and with whatever line ends they were saved, the parser gets the same text.
+/// whatever encoding and with whatever line ends they were saved, the parser gets the same text. Their secrets are masked in all
+/// later output of this process.
 ///
 /// # Errors
 /// What cannot be read, or is no file that a person wrote: each with its path and its reason, a line each.
@@ -61,6 +62,7 @@ pub fn read(directory: &Path) -> io::Result<Sources> {
         let facts = std::fs::metadata(&keys).map_err(|error| named(&keys, &error))?;
         sources.authkeys_mode = Some(facts.permissions().mode() & 0o7777);
     }
+    crate::secrets::collect_sources(&sources);
     Ok(sources)
 }
 
@@ -109,6 +111,31 @@ pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
         std::fs::File::open(folder)?.sync_all()
     };
     put().map_err(|error| named(path, &error))
+}
+
+/// Replaces a file atomically by one that only its owner can read. Does not wait for the disk.
+pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let new = path.with_extension("new");
+    // A leftover would keep its mode.
+    let _ = std::fs::remove_file(&new);
+    std::fs::File::options().write(true).create_new(true).mode(0o600).open(&new)?.write_all(bytes)?;
+    std::fs::rename(&new, path)
+}
+
+/// Restricts a configuration file to its owner if every user can read it and `text`, its next content, contains a secret.
+pub(crate) fn protect(path: &Path, kind: FileKind, text: &str) -> io::Result<()> {
+    match std::fs::metadata(path).map(|facts| facts.permissions().mode()) {
+        Ok(mode) if mode_for(mode, kind, text) != mode => {
+            tracing::info!("{} contains a password, so only its owner can read it from now on", path.display());
+            std::fs::set_permissions(path, Permissions::from_mode(mode & 0o700)).map_err(|error| named(path, &error))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns `mode`, restricted to the owner if it would let every user read a secret in `text`.
+pub(crate) fn mode_for(mode: u32, kind: FileKind, text: &str) -> u32 {
+    if mode & 0o004 != 0 && file_holds_secret(kind, text) { mode & 0o700 } else { mode }
 }
 
 /// The bytes of a file that is to be changed.

@@ -1,7 +1,7 @@
 //! Whether the state and its log are encrypted, and the conversion of files that have the wrong form.
 
 use super::{Found, LOG, SPARE, STATE, Storage, parse_log, parse_state, read};
-use crate::{hidden, spare, vault};
+use crate::{secrets, spare, vault};
 use hearth_config::ClusterConfig;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,7 +19,7 @@ pub(crate) fn follow_wire_version(cluster: &ClusterConfig) {
 
 /// Returns whether the files must be encrypted; `None` if either form will do, because no password is known.
 pub(super) fn required() -> Option<bool> {
-    if KEEP_PLAIN.load(Ordering::Relaxed) { Some(false) } else { hidden::is_any().then_some(true) }
+    if KEEP_PLAIN.load(Ordering::Relaxed) { Some(false) } else { secrets::are_in_names().then_some(true) }
 }
 
 impl Storage {

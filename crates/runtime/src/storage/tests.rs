@@ -1,7 +1,7 @@
 //! Tests of the state files: what survives a crash, what counts as damage, and what earlier releases can read.
 
 use super::*;
-use crate::hidden;
+use crate::secrets;
 use std::os::unix::fs::MetadataExt;
 
 fn lines(texts: &[&str]) -> Vec<String> {
@@ -162,7 +162,7 @@ fn a_password_in_a_name_is_in_no_file_and_what_was_written_before_is_read() {
     let folder = tempfile::tempdir().unwrap();
     let (mut storage, _) = Storage::open(folder.path()).unwrap();
     storage.write_as_it_is(Some("old"), &lines(&["before"])).unwrap();
-    hidden::learn(["db::--password=concealed"]);
+    secrets::collect_names(["db::--password=concealed"]);
     storage.persist(None, &lines(&["db::--password=concealed"])).unwrap();
     for name in [STATE, LOG, SPARE] {
         let written = std::fs::read_to_string(folder.path().join(name)).unwrap();
