@@ -33,6 +33,7 @@ mod full_disk;
 mod groups;
 mod growth;
 mod history;
+mod hooks;
 mod idle;
 mod interfaces;
 mod ipv6;

@@ -8,8 +8,7 @@ use std::time::Duration;
 const FAST: &str = "monitor 100ms needs\nfall 2\nrise 2\n";
 /// Passes unless `/mnt/ha.d/sick` exists on the node.
 const WELL: &str = "test::!::-e::/mnt/ha.d/sick";
-const HOOK: &str =
-    "#!/bin/sh\necho \"$*\" >>/mnt/ha.d/calls\n[ ! -e /mnt/ha.d/broken ] || { echo 'no such table' >&2; exit 3; }\n";
+const HOOK: &str = "#!/bin/sh\necho \"$*\" >>/mnt/ha.d/calls\n[ ! -e /mnt/ha.d/broken ] || { rm /mnt/ha.d/broken; echo 'no such table' >&2; exit 3; }\n";
 
 fn cold(line: &str, ha_cf: &str) -> Bench {
     let shipped = ["IProute", "IPrule", "VirtualMAC", "shellfuncs"].map(|name| {
@@ -242,8 +241,10 @@ fn hooks_are_told_every_change_in_order() {
     set(&bench, "a", "broken", true);
     set(&bench, "a", "sick", false);
     await_calls(&bench, "a", "BACKUP MASTER FAULT BACKUP");
+    // The call has failed, and is repeated.
+    await_calls(&bench, "a", "BACKUP MASTER FAULT BACKUP BACKUP");
     bench.order("b", &["stop"]);
-    await_calls(&bench, "a", "BACKUP MASTER FAULT BACKUP MASTER");
+    await_calls(&bench, "a", "BACKUP MASTER FAULT BACKUP BACKUP MASTER");
     await_calls(&bench, "b", "BACKUP MASTER STOP");
     let timeline = String::from_utf8(bench.cluster.hearth("a", &["timeline"]).unwrap().stdout).unwrap();
     assert!(timeline.contains("failed for web BACKUP") && timeline.contains("no such table"), "{timeline}");

@@ -1,8 +1,7 @@
 //! Scripts of alerts: told by their environment alone, as Pacemaker's alert agents are.
 
-use crate::cancel::Cancel;
 use crate::fence::exit;
-use crate::process::{self, Invocation};
+use crate::process::{self, Invocation, OnSpawn};
 use crate::reason::{reason, said};
 use hearth_types::output::one_line;
 use std::ffi::OsString;
@@ -25,10 +24,10 @@ pub async fn run(program: &Path, mut env: Vec<(OsString, OsString)>, timeout: Du
             *value = one_line(&value.to_string_lossy()).into();
         }
     }
-    call(program, Vec::new(), env, timeout).await
+    call(program, Vec::new(), env, timeout, &mut drop).await
 }
 
-/// Runs a program as [`run`] does, with arguments and an unchanged environment.
+/// Runs a program as [`run`] does, with arguments and an unchanged environment. `on_spawn` is given the process.
 ///
 /// # Errors
 /// It cannot be run, exited with another code than 0, or was ended.
@@ -37,9 +36,10 @@ pub async fn call(
     args: Vec<OsString>,
     env: Vec<(OsString, OsString)>,
     timeout: Duration,
+    on_spawn: OnSpawn<'_>,
 ) -> Result<String, String> {
     let invocation = Invocation { program: program.to_owned(), args, env, stdin: None, timeout, grace: GRACE };
-    let done = process::run(&invocation, Cancel::never()).await.map_err(|error| error.to_string())?;
+    let done = process::run_recorded(&invocation, on_spawn).await.map_err(|error| error.to_string())?;
     match exit(&done, "the program", timeout)? {
         0 => Ok(reason(&done.said)),
         code => Err(format!("the program exited with {code}{}", said(&done))),

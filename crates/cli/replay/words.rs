@@ -86,6 +86,7 @@ pub(crate) fn input(input: &Input) -> String {
         Input::CheckResult { name, result } => {
             format!("{name}: {}", result.as_ref().err().map_or("passes", String::as_str))
         }
+        Input::WatchMembers(_) => "a hook has been removed".to_owned(),
         Input::HookFailed { text, .. } => text.clone(),
         Input::Address(report) => format!("{report:?}"),
         Input::NotInstalled { number, reason } => format!("version {number} is not in effect: {reason}"),
@@ -169,6 +170,7 @@ fn one(output: &Output) -> Option<String> {
         Output::Reply { token, .. } => format!("respond to request {token}"),
         Output::InstallVersion { version, .. } => format!("install version {}", version.number),
         Output::RunChecks { checks } => format!("run {} node checks", checks.len()),
+        Output::MembersStopped(_) => "notify a removed hook of STOP".to_owned(),
         Output::Notify(change) => format!("notify {} {}", change.name, change.state.as_str()),
         Output::FromPeer { node, payload } => format!("{} encrypted bytes from {node}", payload.len()),
         Output::Halt { reason } => format!("exit: {reason}"),

@@ -284,6 +284,8 @@ pub enum Input {
     Address(crate::AddressReport),
     /// The driver's regular test of the state disk is overdue (true), or has ended after all (false).
     DiskHung(bool),
+    /// A hook of the group with these members has left the files. The response is [`Output::MembersStopped`].
+    WatchMembers(std::collections::BTreeSet<ResourceId>),
 }
 
 /// Carrier of an interface.

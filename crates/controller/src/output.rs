@@ -236,4 +236,6 @@ pub enum Output {
         /// Whether more follow.
         more: bool,
     },
+    /// Give the former hooks of these resources their last call: none of them is running here. Follows [`Input::WatchMembers`].
+    MembersStopped(std::collections::BTreeSet<ResourceId>),
 }

@@ -1,103 +1,197 @@
-//! Calls the programs of `notify::`, one call at a time and in the order of the changes.
+//! Calls the programs of `notify::`, one at a time and in the order of the changes, until each has accepted the true state.
 //!
-//! `hooks.json` in the run directory holds the state that each group's hooks were told last, so a restarted daemon repeats nothing.
+//! A state counts as delivered only when its call has succeeded. A call that has failed, or whose daemon has died, is repeated.
+//! A hook that has left the configuration is *retired*: it gets a last call, `STOP`, once its group is not running on this node.
 
+mod store;
+mod table;
+
+use crate::clock;
 use crate::messages::Post;
+use hearth_agents::process::Leader;
 use hearth_agents::script::Scripts;
+use hearth_config::Config;
 use hearth_controller::{HookState, Input, Notification};
-use hearth_types::GroupId;
-use std::collections::BTreeMap;
+use hearth_types::{ResourceId, Timestamp};
+use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
+use store::{Call, Store};
+use table::{Entry, Table};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-/// The most changes that wait behind a hook that hangs.
+/// The most changes that wait behind a hook that hangs. Older ones are skipped.
 const WAITING_MAX: usize = 4096;
 /// How long the daemon waits for the last calls when it exits.
 const LAST_CALLS: Duration = Duration::from_secs(60);
 
-type Environment = Vec<(OsString, OsString)>;
+enum Change {
+    /// The configured hooks, and the environment of their calls.
+    Configured(Vec<Entry>, Vec<(OsString, OsString)>),
+    State(Notification),
+    /// None of these members of a former group is running.
+    Stopped(BTreeSet<ResourceId>),
+}
 
-/// The queue of calls.
+/// The handle of the task that calls the hooks.
 pub(crate) struct Hooks {
-    queue: mpsc::Sender<(Notification, Environment)>,
+    changes: mpsc::UnboundedSender<Change>,
     worker: JoinHandle<()>,
-    post: Post,
 }
 
 impl Hooks {
-    pub(crate) fn start(run: &Path, post: Post) -> Hooks {
-        let (queue, changes) = mpsc::channel(WAITING_MAX);
-        Hooks { queue, worker: tokio::spawn(work(run.join("hooks.json"), changes, post.clone())), post }
+    /// Continues where the previous daemon has ended.
+    pub(crate) fn start(folders: &crate::Folders, config: &Config, scripts: &Scripts, post: Post) -> Hooks {
+        let (store, table, call) = Store::open(folders, Entry::all_of(config));
+        let (changes, received) = mpsc::unbounded_channel();
+        let worker = Worker { table, store, environment: environment(scripts), post };
+        Hooks { changes, worker: tokio::spawn(worker.run(call, received)) }
     }
 
-    pub(crate) fn notify(&self, change: Notification, scripts: &Scripts) {
-        let environment = scripts.surroundings().into_iter().map(|(name, value)| (name.into(), value)).collect();
-        if let Err(error) = self.queue.try_send((change, environment)) {
-            let (change, _) = error.into_inner();
-            for hook in &change.hooks {
-                self.post.input(failure(&hook.program, &change, "too many calls are waiting"));
-            }
-        }
+    /// Uses the hooks of reloaded files. Must be called before the controller gets those files.
+    pub(crate) fn reconfigure(&self, config: &Config, scripts: &Scripts) {
+        self.send(Change::Configured(Entry::all_of(config), environment(scripts)));
     }
 
-    /// Waits for the calls that are queued.
+    pub(crate) fn notify(&self, change: Notification) {
+        self.send(Change::State(change));
+    }
+
+    /// Handles [`hearth_controller::Output::MembersStopped`].
+    pub(crate) fn on_members_stopped(&self, members: BTreeSet<ResourceId>) {
+        self.send(Change::Stopped(members));
+    }
+
+    /// Waits for the last calls.
     pub(crate) async fn finish(self) {
-        drop(self.queue);
+        drop(self.changes);
         if tokio::time::timeout(LAST_CALLS, self.worker).await.is_err() {
             tracing::warn!("hearthd is exiting before all programs of notify:: have been called");
         }
     }
+
+    fn send(&self, change: Change) {
+        // The worker ends only after the sender has been dropped.
+        let _ = self.changes.send(change);
+    }
 }
 
-fn failure(program: &str, change: &Notification, reason: &str) -> Input {
-    let text = format!("The hook {program} failed for {} {}: {reason}.", change.name, change.state.as_str());
-    Input::HookFailed { program: program.to_owned(), text }
+fn environment(scripts: &Scripts) -> Vec<(OsString, OsString)> {
+    scripts.surroundings().into_iter().map(|(name, value)| (name.into(), value)).collect()
 }
 
-/// Returns no states if the file is missing or damaged, so that the hooks are called again.
-fn read_states(path: &Path) -> BTreeMap<GroupId, HookState> {
-    std::fs::read(path).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
+struct Worker {
+    table: Table,
+    store: Store,
+    environment: Vec<(OsString, OsString)>,
+    post: Post,
 }
 
-async fn work(path: PathBuf, mut changes: mpsc::Receiver<(Notification, Environment)>, post: Post) {
-    let mut told = read_states(&path);
-    while let Some((change, environment)) = changes.recv().await {
-        let before = told.insert(change.group.clone(), change.state);
-        if before == Some(change.state) {
-            continue;
+impl Worker {
+    async fn run(mut self, inherited: Option<Call>, mut changes: mpsc::UnboundedReceiver<Change>) {
+        self.watch_retired();
+        if let Some(Call { pid, started, deadline }) = inherited {
+            // Otherwise the old call could end after the next one, and leave its outdated state behind.
+            Leader { pid, started }.wait_or_end(deadline.since(clock::now())).await;
         }
-        for hook in change.hooks.iter().filter(|_| !change.is_adopted) {
-            let own =
-                ["INSTANCE", &change.name, change.state.as_str(), &change.priority.to_string()].map(OsString::from);
-            let args = hook.args.iter().map(OsString::from).chain(own).collect();
-            let call = hearth_agents::alert::call(Path::new(&hook.program), args, environment.clone(), hook.timeout);
-            if let Err(reason) = call.await {
-                // The controller may have ended already.
-                if change.state == HookState::Stop {
-                    tracing::error!("the hook {} failed for {} STOP: {reason}", hook.program, change.name);
+        self.store.save(&self.table, None);
+        loop {
+            let change = tokio::select! {
+                biased;
+                change = changes.recv() => change,
+                () = sleep_until(self.table.next_retry_at()) => {
+                    self.make_due_calls().await;
+                    continue;
                 }
-                post.input(failure(&hook.program, &change, &reason));
+            };
+            let Some(change) = change else { break };
+            self.apply(change);
+            // A daemon that is exiting has time only for the final states.
+            let is_outdated = changes.len() > if changes.is_closed() { 0 } else { WAITING_MAX };
+            if !is_outdated {
+                self.make_due_calls().await;
             }
         }
-        // Written after the calls: a daemon that is killed during one repeats it, which is better than leaving it out.
-        if let Err(error) = crate::files::replace(&path, &serde_json::to_vec(&told).unwrap_or_default()) {
-            tracing::warn!("{}: {error}", path.display());
+        self.store.close().await;
+    }
+
+    fn apply(&mut self, change: Change) {
+        match change {
+            Change::Configured(entries, environment) => {
+                self.environment = environment;
+                self.table.configure(entries);
+                self.watch_retired();
+                self.store.save(&self.table, None);
+            }
+            Change::State(change) if change.is_adopted => {
+                self.table.adopt(&change);
+                self.store.save(&self.table, None);
+            }
+            Change::State(change) => self.table.set_state(&change),
+            Change::Stopped(members) => self.table.on_members_stopped(&members),
+        }
+    }
+
+    fn watch_retired(&self) {
+        self.table.retired_members().for_each(|members| self.post.input(Input::WatchMembers(members.clone())));
+    }
+
+    async fn make_due_calls(&mut self) {
+        while let Some((index, state)) = self.table.next_call(clock::now()) {
+            let entry = self.table.begin_call(index);
+            self.store.save(&self.table, None);
+            let result = self.call(&entry, state).await;
+            let retry_after = self.table.end_call(index, result.is_ok(), clock::now());
+            self.store.save(&self.table, None);
+            if let Err(reason) = result {
+                self.report(&entry, state, &reason, retry_after);
+            }
+        }
+    }
+
+    async fn call(&mut self, entry: &Entry, state: HookState) -> Result<String, String> {
+        let hook = &entry.hook;
+        if entry.is_retired && !Path::new(&hook.program).exists() {
+            tracing::info!(
+                "the removed hook {} is not called for {} STOP: its program is gone",
+                hook.program,
+                entry.name
+            );
+            return Ok(String::new());
+        }
+        let own = ["INSTANCE", &entry.name, state.as_str(), &entry.priority.to_string()].map(OsString::from);
+        let args = hook.args.iter().map(OsString::from).chain(own).collect();
+        let (program, environment) = (Path::new(&hook.program), self.environment.clone());
+        let deadline = clock::now() + hook.timeout;
+        let mut record = |Leader { pid, started }| self.store.save(&self.table, Some(Call { pid, started, deadline }));
+        hearth_agents::alert::call(program, args, environment, hook.timeout, &mut record).await
+    }
+
+    fn report(&self, entry: &Entry, state: HookState, reason: &str, retry_after: Option<Duration>) {
+        let (program, reason) = (entry.hook.program.clone(), crate::secrets::mask_foreign(reason));
+        let text = format!("The hook {program} failed for {} {}: {reason}.", entry.name, state.as_str());
+        match retry_after {
+            Some(pause) if entry.failures > 0 => tracing::warn!("{text} It will be called again in {pause:?}."),
+            Some(_) => {
+                // The controller may have ended already.
+                if state == HookState::Stop {
+                    tracing::error!("{text}");
+                }
+                self.post.input(Input::HookFailed { program, text });
+            }
+            None => {
+                let text = format!("{text} This was the last attempt: fix the program, and run it by hand.");
+                self.post.input(Input::HookFailed { program, text });
+            }
         }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Harm: an upgrade calls every hook again.
-    #[test]
-    fn stored_states_open() {
-        let states = read_states(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/stored/hooks.json"));
-        let states: Vec<&str> = states.values().map(|state| state.as_str()).collect();
-        assert_eq!(states, ["MASTER", "BACKUP", "FAULT", "STOP"]);
+async fn sleep_until(at: Option<Timestamp>) {
+    match at {
+        Some(at) => tokio::time::sleep(at.since(clock::now())).await,
+        None => std::future::pending().await,
     }
 }

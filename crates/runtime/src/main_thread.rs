@@ -106,7 +106,7 @@ impl Main {
         Ok(Main {
             addresses: Addresses::start(scripts(&config, &folders), post.clone(), &client_lists, lease_end)?,
             alerts,
-            hooks: Hooks::start(&folders.run, post.clone()),
+            hooks: Hooks::start(&folders, &config, &scripts(&config, &folders), post.clone()),
             checks: NodeChecks::new(scripts(&config, &folders), post.clone()),
             config,
             log,
@@ -234,7 +234,8 @@ impl Main {
             Output::WriteResources { id, text } => self.edits.push_back((id, Edit::Resources(text), true)),
             Output::InstallVersion { version, base } => self.deploy.install(version, base),
             Output::RunChecks { checks } => self.checks.run(checks),
-            Output::Notify(change) => self.hooks.notify(*change, &scripts(&self.config, &self.folders)),
+            Output::Notify(change) => self.hooks.notify(*change),
+            Output::MembersStopped(members) => self.hooks.on_members_stopped(members),
             Output::FromPeer { node, payload } => self.deploy.receive(node, &payload),
             Output::AdoptAddresses { resources } => self.network.adopt(&resources, &self.config.cluster.media),
             Output::Guard { resources } => self.network.guard(&resources),
@@ -360,6 +361,7 @@ impl Main {
         self.log.switch(std::mem::take(&mut fresh.log));
         self.ops.use_agents(agents(&fresh.config, &self.folders, &self.agent, &self.post));
         self.alerts.reconfigure(&fresh.config.cluster.alerts, &scripts(&fresh.config, &self.folders));
+        self.hooks.reconfigure(&fresh.config, &scripts(&fresh.config, &self.folders));
         self.checks.reconfigure(scripts(&fresh.config, &self.folders));
         self.addresses.reconfigure(&fresh.config, scripts(&fresh.config, &self.folders));
         self.manuals.retain(&fresh.config.cluster.fencing.devices);

@@ -109,6 +109,7 @@ impl World {
             Output::Persist { .. }
             | Output::InstallVersion { .. }
             | Output::FromPeer { .. }
+            | Output::MembersStopped(_)
             | Output::RunChecks { .. } => {}
         }
     }

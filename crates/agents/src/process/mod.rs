@@ -8,11 +8,13 @@ pub mod census;
 mod gate;
 pub mod group;
 mod kin;
+mod leader;
 mod life;
 mod reaper;
 
 pub(crate) use group::hash;
 pub use kin::Kin;
+pub use leader::Leader;
 pub use life::Life;
 pub use reaper::{Reaper, become_subreaper};
 
@@ -110,24 +112,42 @@ pub struct SpawnError {
 /// Returns at most `timeout + grace + 2 s` after the call. Dropping the future kills the child's group.
 /// A process that the child leaves running may keep the output open: it is not waited for, and may write to it for ever.
 pub async fn run(invocation: &Invocation, cancel: Cancel) -> Result<Finished, SpawnError> {
-    follow(invocation, None, cancel).await
+    follow(invocation, None, cancel, None).await
+}
+
+/// A function that is given a child as soon as it is running.
+pub type OnSpawn<'a> = &'a mut (dyn FnMut(Leader) + Send);
+
+/// Runs a child like [`run`], and passes it to `on_spawn` first.
+pub(crate) async fn run_recorded(invocation: &Invocation, on_spawn: OnSpawn<'_>) -> Result<Finished, SpawnError> {
+    follow(invocation, None, Cancel::never(), Some(on_spawn)).await
 }
 
 /// The same for a child that leaves a service running. It begins in the service's control group, with limits of its own and
 /// not those of this process; and when its time is over, or it is cancelled, all that it started is ended, whatever session
 /// that is in. This may take twice the grace.
 pub async fn run_service(invocation: &Invocation, kin: &Kin, cancel: Cancel) -> Result<Finished, SpawnError> {
-    follow(invocation, Some(kin), cancel).await
+    follow(invocation, Some(kin), cancel, None).await
 }
 
 type Following<'a> = Pin<Box<dyn Future<Output = Result<Finished, SpawnError>> + Send + 'a>>;
 
 /// Boxed, or everybody who runs a program would compile all of this anew.
-fn follow<'a>(invocation: &'a Invocation, kin: Option<&'a Kin>, cancel: Cancel) -> Following<'a> {
-    Box::pin(to_its_end(invocation, kin, cancel))
+fn follow<'a>(
+    invocation: &'a Invocation,
+    kin: Option<&'a Kin>,
+    cancel: Cancel,
+    on_spawn: Option<OnSpawn<'a>>,
+) -> Following<'a> {
+    Box::pin(to_its_end(invocation, kin, cancel, on_spawn))
 }
 
-async fn to_its_end(invocation: &Invocation, kin: Option<&Kin>, cancel: Cancel) -> Result<Finished, SpawnError> {
+async fn to_its_end(
+    invocation: &Invocation,
+    kin: Option<&Kin>,
+    cancel: Cancel,
+    on_spawn: Option<OnSpawn<'_>>,
+) -> Result<Finished, SpawnError> {
     let failed = |cause: std::io::Error| SpawnError { program: invocation.program.display().to_string(), cause };
     let (mut stdout, stdout_end) = Capture::open(STDOUT_KEPT).map_err(failed)?;
     let (mut stderr, stderr_end) = Capture::open(0).map_err(failed)?;
@@ -142,6 +162,9 @@ async fn to_its_end(invocation: &Invocation, kin: Option<&Kin>, cancel: Cancel) 
     // A child that was not waited for has an id.
     let pid = Pid::from_raw(child.id().unwrap_or_default() as i32);
     let mut group = GroupGuard { pid, armed: true };
+    if let Some(on_spawn) = on_spawn {
+        Leader::of(pid).into_iter().for_each(on_spawn);
+    }
     let mut said = Tail::new(SAID_KEPT);
     let deadline = Instant::now() + invocation.timeout;
     let ending = tokio::select! {

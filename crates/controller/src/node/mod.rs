@@ -229,6 +229,7 @@ impl Node {
             Input::HookFailed { program, text } => {
                 report_hook_failure(&mut self.fx, &self.cluster, now, &program, text)
             }
+            Input::WatchMembers(members) => self.resources.watch_members(members),
             Input::Address(report) => self.resources.on_address_report(&self.cluster, &mut self.fx, now, report),
             Input::ListChanged { id, result } => {
                 self.rewriting.take_file_written(&self.cluster, &mut self.fx, now, id, &result);

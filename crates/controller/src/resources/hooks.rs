@@ -5,8 +5,9 @@ use crate::Output;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use hearth_executor::LocalState;
-use hearth_types::{GroupId, GroupSpec, Timestamp};
+use hearth_types::{GroupId, GroupSpec, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 /// The priority of a group's first node. Each later node has one less.
 const FIRST_PRIORITY: usize = 100;
@@ -20,7 +21,7 @@ pub enum HookState {
     Backup,
     /// No member is running here, and a required check fails or a link is missing.
     Fault,
-    /// No member is running here, and the daemon is shutting down.
+    /// No member is running here, and the daemon is shutting down or the hook has been removed.
     Stop,
 }
 
@@ -54,9 +55,22 @@ pub struct Notification {
 }
 
 impl Resources {
+    /// Handles [`crate::Input::WatchMembers`].
+    pub(crate) fn watch_members(&mut self, members: BTreeSet<ResourceId>) {
+        self.watched_members.insert(members);
+    }
+
     /// Tells the driver of each group whose state has changed.
     pub(crate) fn follow_hooks(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
         let config = cluster.config();
+        let stopped: Vec<_> = self.watched_members.iter().filter(|it| self.are_stopped(it)).cloned().collect();
+        for members in stopped {
+            self.watched_members.remove(&members);
+            // A group that has inherited these members is reported again, because the former hook's last call may undo its state.
+            let heirs = config.resources.resources().filter(|(_, member)| members.contains(&member.id));
+            heirs.for_each(|(group, _)| _ = self.hook_states.remove(&group.id));
+            fx.out.push(Output::MembersStopped(members));
+        }
         self.hook_states.retain(|group, _| config.hooks.contains_key(group));
         for (id, hooks) in config.hooks.iter().filter(|_| !config.resources.is_witness(cluster.local())) {
             let group =
@@ -78,6 +92,12 @@ impl Resources {
                 is_adopted: before.is_none() && cluster.adoptions().local.is_some(),
             })));
         }
+    }
+
+    /// Returns true if none of these resources can be running here. The executor forgets a removed resource once it has stopped.
+    fn are_stopped(&self, members: &BTreeSet<ResourceId>) -> bool {
+        let is_idle = |id| matches!(self.executor.local_state(id), LocalState::Stopped | LocalState::Unknown);
+        self.probes_done && members.iter().all(is_idle) && self.executor.held().is_disjoint(members)
     }
 
     /// Returns `None` while the group is partly running, or while something is not known yet.

@@ -66,6 +66,9 @@ pub(crate) struct Resources {
     /// The state that the hooks of each group were last told.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     hook_states: BTreeMap<hearth_types::GroupId, hooks::HookState>,
+    /// The members of each group whose former hooks are waiting for it to stop.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    watched_members: BTreeSet<BTreeSet<ResourceId>>,
     /// The node attributes that follow from the driver's reports on addresses.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     address_attributes: BTreeMap<String, Option<String>>,
@@ -165,6 +168,7 @@ impl Resources {
             without_quorum_at: None,
             node_checks: Default::default(),
             hook_states: BTreeMap::new(),
+            watched_members: BTreeSet::new(),
             address_attributes: BTreeMap::new(),
         }
     }

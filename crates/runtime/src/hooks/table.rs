@@ -1,0 +1,322 @@
+//! What each hook has been told, and which call is due. Runs no program and touches no file.
+
+use hearth_config::{Config, Hook};
+use hearth_controller::{HookState, Notification};
+use hearth_types::{GroupId, ResourceId, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The pauses before a failed call is repeated. They end, because a script may do its work and still exit with an error.
+const RETRY_PAUSES: [Duration; 3] = [Duration::from_secs(5), Duration::from_secs(30), Duration::from_secs(120)];
+
+/// What a hook knows about its group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Told {
+    /// It has never been called.
+    Nothing,
+    /// Its last call has failed, has not ended, or was made before the node booted.
+    Uncertain,
+    /// Its last call has succeeded.
+    State(HookState),
+}
+
+/// One hook of one group. It is identified by what the program sees: its path, its arguments and the group's name.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Entry {
+    pub(super) group: GroupId,
+    /// The group's alias, or else its id.
+    pub(super) name: String,
+    pub(super) hook: Hook,
+    members: BTreeSet<ResourceId>,
+    pub(super) priority: usize,
+    pub(super) told: Told,
+    /// It has left the configuration.
+    pub(super) is_retired: bool,
+    /// It was added while a retired hook had the same program, whose last call could undo what this one has done.
+    is_successor: bool,
+    /// It was added by a reload, so no other cluster manager has called it.
+    #[serde(skip)]
+    is_added: bool,
+    /// The state that it should be told, if that is known.
+    #[serde(skip)]
+    wanted: Option<HookState>,
+    /// The calls for `wanted` that have failed.
+    #[serde(skip)]
+    pub(super) failures: usize,
+    #[serde(skip)]
+    retry_at: Option<Timestamp>,
+}
+
+impl Entry {
+    /// Returns the hooks that this node's files name, in the order of their calls.
+    pub(super) fn all_of(config: &Config) -> Vec<Entry> {
+        let is_witness = config.resources.is_witness(&config.cluster.local);
+        let mut entries = Vec::new();
+        for group in config.resources.groups.iter().filter(|_| !is_witness) {
+            entries.extend(config.hooks.get(&group.id).into_iter().flatten().map(|hook| {
+                let name = config.names.get(&group.id).cloned().unwrap_or_else(|| group.id.to_string());
+                let members = group.resources.iter().map(|member| member.id.clone()).collect();
+                Entry::new(group.id.clone(), name, hook.clone(), members)
+            }));
+        }
+        entries
+    }
+
+    fn new(group: GroupId, name: String, hook: Hook, members: BTreeSet<ResourceId>) -> Entry {
+        Entry {
+            group,
+            name,
+            hook,
+            members,
+            priority: 0,
+            told: Told::Nothing,
+            is_retired: false,
+            is_successor: false,
+            is_added: false,
+            wanted: None,
+            failures: 0,
+            retry_at: None,
+        }
+    }
+
+    /// Returns the stored part of this entry, with another `told`.
+    pub(super) fn with_told(&self, told: Told) -> Entry {
+        Entry { told, is_added: false, wanted: None, failures: 0, retry_at: None, ..self.clone() }
+    }
+
+    fn want(&mut self, state: Option<HookState>) {
+        if self.wanted != state {
+            (self.wanted, self.failures, self.retry_at) = (state, 0, None);
+        }
+    }
+
+    fn is_same(&self, other: &Entry) -> bool {
+        (&self.name, &self.hook.program, &self.hook.args) == (&other.name, &other.hook.program, &other.hook.args)
+    }
+
+    /// Returns true if the hook may have done something that it has not been told to end.
+    pub(super) fn is_active(&self) -> bool {
+        !matches!(self.told, Told::Nothing | Told::State(HookState::Stop))
+    }
+}
+
+/// All hooks in the order of their calls. The retired ones come first.
+#[derive(Debug, Default)]
+pub(super) struct Table {
+    entries: Vec<Entry>,
+    /// The state and priority of each group that has configured hooks, once the controller has reported them.
+    states: BTreeMap<GroupId, (HookState, usize)>,
+}
+
+impl Table {
+    /// Combines the entries that an earlier daemon has stored with the configured ones.
+    pub(super) fn new(stored: Vec<Entry>, configured: Vec<Entry>) -> Table {
+        let mut table = Table { entries: stored, states: BTreeMap::new() };
+        table.configure(configured);
+        table.entries.iter_mut().for_each(|entry| entry.is_added = false);
+        table
+    }
+
+    /// Replaces the configured hooks. A new one will be told the state of its group, and a missing one is retired.
+    pub(super) fn configure(&mut self, mut configured: Vec<Entry>) {
+        let groups: BTreeSet<&GroupId> = configured.iter().map(|entry| &entry.group).collect();
+        self.states.retain(|group, _| groups.contains(group));
+        for entry in &mut configured {
+            match self.entries.iter().position(|known| known.is_same(entry)).map(|at| self.entries.remove(at)) {
+                Some(known) => {
+                    let Entry { group, hook, members, .. } = entry.clone();
+                    *entry = Entry { group, hook, members, is_retired: false, ..known };
+                }
+                None => entry.is_added = true,
+            }
+        }
+        self.entries.retain(Entry::is_active);
+        for entry in self.entries.iter_mut().filter(|entry| !entry.is_retired) {
+            entry.is_retired = true;
+            entry.want(None);
+        }
+        for entry in &mut configured {
+            let has_predecessor = self.entries.iter().any(|retired| retired.hook.program == entry.hook.program);
+            entry.is_successor = has_predecessor && (entry.is_successor || entry.told == Told::Nothing);
+            let state = self.states.get(&entry.group);
+            entry.want(state.map(|(state, _)| *state));
+            entry.priority = state.map_or(entry.priority, |(_, priority)| *priority);
+        }
+        self.entries.append(&mut configured);
+    }
+
+    pub(super) fn set_state(&mut self, change: &Notification) {
+        let mut entries = self.entries.iter_mut().filter(|it| !it.is_retired && it.group == change.group).peekable();
+        if entries.peek().is_some() {
+            self.states.insert(change.group.clone(), (change.state, change.priority));
+        }
+        for entry in entries {
+            entry.want(Some(change.state));
+            entry.priority = change.priority;
+        }
+    }
+
+    /// Sets a state that another cluster manager has reported to the hooks already.
+    pub(super) fn adopt(&mut self, change: &Notification) {
+        self.set_state(change);
+        let entries = self.entries.iter_mut().filter(|it| it.group == change.group && !it.is_added);
+        entries.filter(|it| it.told == Told::Nothing).for_each(|it| it.told = Told::State(change.state));
+    }
+
+    /// Makes the last call of these members' retired hooks due.
+    pub(super) fn on_members_stopped(&mut self, members: &BTreeSet<ResourceId>) {
+        for entry in &mut self.entries {
+            if entry.is_retired && entry.members == *members {
+                entry.want(Some(HookState::Stop));
+            } else if entry.wanted == Some(HookState::Master) && !entry.members.is_disjoint(members) {
+                // That state must not be repeated. The controller will report the true one.
+                entry.want(None);
+                self.states.remove(&entry.group);
+            }
+        }
+    }
+
+    /// Notes that a call is beginning, and returns its hook. `index` is from [`Table::next_call`].
+    pub(super) fn begin_call(&mut self, index: usize) -> Entry {
+        self.entries[index].told = Told::Uncertain;
+        self.entries[index].clone()
+    }
+
+    /// Notes the end of that call. Returns the pause before it is repeated, if it will be.
+    pub(super) fn end_call(&mut self, index: usize, has_succeeded: bool, now: Timestamp) -> Option<Duration> {
+        let entry = &mut self.entries[index];
+        let pause = RETRY_PAUSES.get(entry.failures).copied().filter(|_| !has_succeeded);
+        entry.retry_at = pause.map(|pause| now + pause);
+        entry.failures = if has_succeeded { 0 } else { entry.failures + 1 };
+        entry.told = entry.wanted.filter(|_| has_succeeded).map_or(Told::Uncertain, Told::State);
+        if entry.is_retired {
+            let program = entry.hook.program.clone();
+            let successors = self.entries.iter_mut().filter(|it| it.is_successor && !it.is_retired && it.is_active());
+            successors.filter(|it| it.hook.program == program).for_each(|it| it.told = Told::Uncertain);
+            if pause.is_none() {
+                self.entries.remove(index);
+            }
+        }
+        pause
+    }
+
+    pub(super) fn entries(&self) -> &[Entry] {
+        &self.entries
+    }
+
+    /// Returns the members of each group whose retired hook is waiting for them to stop.
+    pub(super) fn retired_members(&self) -> impl Iterator<Item = &BTreeSet<ResourceId>> {
+        self.entries.iter().filter(|entry| entry.is_retired && entry.wanted.is_none()).map(|entry| &entry.members)
+    }
+
+    /// Returns the index of the first hook whose call is due, and the state to tell it.
+    pub(super) fn next_call(&self, now: Timestamp) -> Option<(usize, HookState)> {
+        self.entries.iter().enumerate().find_map(|(index, entry)| {
+            let state = entry.wanted.filter(|state| entry.told != Told::State(*state))?;
+            (entry.failures == 0 || entry.retry_at.is_some_and(|at| at <= now)).then_some((index, state))
+        })
+    }
+
+    pub(super) fn next_retry_at(&self) -> Option<Timestamp> {
+        self.entries.iter().filter_map(|entry| entry.retry_at).min()
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use HookState::{Backup, Master};
+
+    /// Returns a hook of a group whose only member has the group's id.
+    pub(in crate::hooks) fn entry(group: &str, name: &str, program: &str) -> Entry {
+        let hook = Hook { program: program.into(), args: Vec::new(), timeout: Duration::from_secs(20) };
+        Entry::new(group.into(), name.into(), hook, [group.into()].into())
+    }
+
+    pub(in crate::hooks) fn change(group: &str, state: HookState) -> Notification {
+        let (name, hooks) = (group.into(), Vec::new());
+        Notification { group: group.into(), name, hooks, state, priority: 100, is_adopted: false }
+    }
+
+    /// Makes the calls that are due at that second, and lists them.
+    pub(in crate::hooks) fn calls(table: &mut Table, second: u64, succeeds: bool) -> String {
+        let (now, mut calls) = (Timestamp::ZERO + Duration::from_secs(second), Vec::new());
+        while let Some((index, state)) = table.next_call(now) {
+            let entry = table.begin_call(index);
+            calls.push(format!("{} {} {}", entry.hook.program, entry.name, state.as_str()));
+            table.end_call(index, succeeds, now);
+        }
+        calls.join(", ")
+    }
+
+    fn master() -> Table {
+        let mut table = Table::new(Vec::new(), vec![entry("ip", "web", "dns")]);
+        table.set_state(&change("ip", Master));
+        assert_eq!(calls(&mut table, 0, true), "dns web MASTER");
+        table
+    }
+
+    #[test]
+    fn a_failed_call_is_repeated_three_times_and_a_new_state_does_not_wait() {
+        let mut table = master();
+        table.set_state(&change("ip", Backup));
+        let seconds: Vec<u64> = (0..1000).filter(|second| !calls(&mut table, *second, false).is_empty()).collect();
+        assert_eq!((seconds, table.next_retry_at()), (vec![0, 5, 35, 155], None));
+        // The failed call may have done half of its work, so the state before it is no longer valid.
+        table.set_state(&change("ip", Master));
+        assert_eq!(calls(&mut table, 1000, true), "dns web MASTER");
+    }
+
+    #[test]
+    fn a_replaced_hook_is_not_stopped_while_its_group_is_running() {
+        let mut table = master();
+        table.configure(vec![entry("ip", "web", "route")]);
+        assert_eq!(calls(&mut table, 0, true), "route web MASTER");
+        table.on_members_stopped(&["ip".into()].into());
+        table.set_state(&change("ip", Backup));
+        assert_eq!(calls(&mut table, 0, true), "dns web STOP, route web BACKUP");
+        assert_eq!(table.entries().len(), 1);
+    }
+
+    #[test]
+    fn a_late_stop_under_the_old_name_is_not_the_last_call() {
+        let mut table = master();
+        table.configure(vec![entry("other", "shop", "dns")]);
+        table.set_state(&change("other", Master));
+        assert_eq!(calls(&mut table, 0, true), "dns shop MASTER");
+        table.on_members_stopped(&["ip".into()].into());
+        assert_eq!(calls(&mut table, 0, true), "dns web STOP, dns shop MASTER");
+    }
+
+    #[test]
+    fn a_renamed_group_that_has_stopped_is_not_told_master_again() {
+        let mut table = master();
+        table.configure(vec![entry("ip", "shop", "dns")]);
+        assert_eq!(calls(&mut table, 0, true), "dns shop MASTER");
+        table.on_members_stopped(&["ip".into()].into());
+        assert_eq!(calls(&mut table, 0, true), "dns web STOP");
+        table.set_state(&change("ip", Backup));
+        assert_eq!(calls(&mut table, 0, true), "dns shop BACKUP");
+    }
+
+    #[test]
+    fn a_new_group_id_or_a_restored_hook_repeats_nothing() {
+        let mut table = master();
+        table.configure(Vec::new());
+        table.configure(vec![entry("disk", "web", "dns")]);
+        table.on_members_stopped(&["ip".into()].into());
+        table.set_state(&change("disk", Master));
+        assert_eq!(calls(&mut table, 0, true), "");
+    }
+
+    #[test]
+    fn adoption_spares_only_the_hooks_that_the_other_manager_has_called() {
+        let mut table = Table::new(Vec::new(), vec![entry("ip", "web", "dns")]);
+        table.configure(vec![entry("ip", "web", "dns"), entry("ip", "web", "route")]);
+        table.adopt(&change("ip", Master));
+        assert_eq!(calls(&mut table, 0, true), "route web MASTER");
+        table.adopt(&change("ip", Backup));
+        assert_eq!(calls(&mut table, 0, true), "dns web BACKUP, route web BACKUP");
+    }
+}
