@@ -58,6 +58,7 @@ mod reload;
 mod resources;
 mod rested;
 mod rewrite;
+mod secrets;
 mod serial;
 mod setup;
 mod short;

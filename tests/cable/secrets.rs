@@ -1,0 +1,138 @@
+//! A secret in every kind of word, programs that repeat it, and a search of every output.
+
+use crate::bench::{ADDRESS_LINE, Bench, UDP};
+use hearth_lab::Files;
+
+/// Every planted secret begins with this. Some are ordinary words, which are masked by another rule than the others.
+const MARK: &str = "hush";
+const DIRECTORY: &str = "/mnt/ha.d";
+
+/// Repeats its arguments, parameters and input, and fails while `/mnt/ha.d/fail` exists. The fence agent and the hook always fail.
+const PARROT: &str = r#"#!/bin/sh
+run=/run/parrot-$(basename "$0")
+for action; do :; done
+case $action in
+meta-data | metadata) exit 1 ;;
+status) if [ -e "$run" ]; then echo running; else echo stopped; fi; exit ;;
+stop) rm -f "$run"; exit ;;
+esac
+if [ -e /mnt/ha.d/fail ] || basename "$0" | grep -qx -e fence_parrot -e curl; then
+	echo "parrot cannot use" "$@" "$HA_API_TOKEN" "$CRM_alert_recipient" $(sed -n 's/^passwd=//p') >&2
+	exit 1
+fi
+: >"$run"
+[ "$action" != where ] || echo here
+"#;
+const SCRIBE: &str = "#!/bin/sh\nenv | grep _alert_ | grep -v ^CRM_alert_recipient >>/mnt/log/alerts\n\
+                      echo \"$CRM_alert_recipient\" >/mnt/ha.d/recipient\n";
+
+const HARESOURCES: &str = "a 10.77.0.50/24/eth0 assigned::/mnt/ha.d/resource.d/cloud::--token=hush-provider-1 \
+    prefers::/mnt/ha.d/resource.d/redis-cli::-a::hushprefers::ping \
+    prefers::http://127.0.0.1:9/health?api_key=hush-url-2 \
+    notify::/mnt/ha.d/resource.d/curl::-u::ops:hushhook
+a db::--password=hush-script-3 check::/mnt/ha.d/resource.d/mysqladmin::-phushcheck::ping
+a 10.77.0.51/24/eth0 needs::/mnt/ha.d/resource.d/ldapsearch::-w::hush\"needs
+everybody 192.0.2.54/32/lo needs::/mnt/ha.d/resource.d/snmpget::-c::hushanycast
+";
+const HA_CF: &str = "env API_TOKEN=hush-env-4
+alert /mnt/ha.d/resource.d/scribe https://chat.example.org/hooks/hush-webhook-5
+alert /mnt/ha.d/resource.d/post https://chat.example.org/hushalert
+stonith_host * /mnt/ha.d/resource.d/fence_parrot pcmk_host_list=a,b passwd=hushfence
+fall 1 prefers::/mnt/ha.d/resource.d/redis-cli::-a::hushprefers::ping
+monitor 200ms
+logfile /mnt/log/file
+debugfile /mnt/log/debug
+record 8M
+";
+const CRM: &str = "primitive app heartbeat:app params 1=\"--secret=hush-crm-6\"\n";
+
+/// The commands whose stdout and stderr are searched. `-d` stands for the directory of the files.
+const COMMANDS: [&str; 19] = [
+    "status",
+    "status --json",
+    "list",
+    "timeline --verbose",
+    "timeline --json",
+    "why 10.77.0.50",
+    "why db",
+    "history",
+    "history 2",
+    "alert test",
+    "reload",
+    "check -d",
+    "check --json -d",
+    "rollback --dry-run -d",
+    "rollback --dry-run --json -d",
+    "configure show -d",
+    "simulate --config /mnt/ha.d/resources.crm",
+    "replay /mnt/state/recording",
+    "report - -d",
+];
+
+fn sh(bench: &Bench, node: &str, script: &str) -> String {
+    let output = bench.cluster.lab.machine(node).unwrap().command("sh").args(["-c", script]).output().unwrap();
+    String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+}
+
+fn hearth(bench: &Bench, node: &str, command: &str) -> String {
+    let program = crate::bench::programs().hearth;
+    let command = command.strip_suffix("-d").map_or(command.to_owned(), |rest| format!("{rest}-d {DIRECTORY}"));
+    let output = sh(bench, node, &format!("HEARTH_RECORDING=/mnt/state/recording {} {command}", program.display()));
+    assert!(!output.is_empty() && !output.contains("Usage:"), "hearth {command}: {output}");
+    output
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn no_output_has_a_planted_secret() {
+    let parrots =
+        ["cloud", "redis-cli", "curl", "db", "app", "mysqladmin", "ldapsearch", "snmpget", "post", "fence_parrot"];
+    let scripts = parrots.map(|name| (name, PARROT)).into_iter().chain([("scribe", SCRIBE)]);
+    let scripts = scripts.map(|(name, text)| (name.to_owned(), text.to_owned())).collect();
+    let mut files = Files { haresources: ADDRESS_LINE.into(), scripts, ..Files::default() };
+    files.authkeys = "auth 1\n1 sha256 hush-key-of-this-cluster\n".into();
+    files.ha_cf.push_str("record 8M\n");
+    let bench = Bench::cold(files, UDP).warm();
+    let (ha_cf, haresources) = (bench.files.ha_cf.replace("record 8M\n", HA_CF), HARESOURCES.into());
+    bench.cluster.write("a", &Files { ha_cf, haresources, crm: Some(CRM.into()), ..bench.files.clone() }).unwrap();
+
+    let mut outputs = Vec::new();
+    for command in ["apply --dry-run --json -d", "apply --yes -d"] {
+        outputs.push((format!("hearth {command}"), hearth(&bench, "a", command)));
+    }
+    bench
+        .wait("a", "all groups are running", |status| status.groups.iter().filter(|it| it.node.is_some()).count() == 4);
+    for node in ["a", "b"] {
+        sh(&bench, node, ": >/mnt/ha.d/fail");
+    }
+    for failure in ["check-failed", "hook-failed", "mysqladmin", "fence_parrot", "--token=*"] {
+        let has_failed = |line: &str| line.contains(failure) && line.contains("parrot cannot use");
+        bench.wait("a", failure, |_| sh(&bench, "a", "cat /mnt/log/debug").lines().any(has_failed));
+    }
+    for node in ["a", "b"] {
+        outputs.extend(COMMANDS.map(|command| (format!("hearth {command} on {node}"), hearth(&bench, node, command))));
+        let readable =
+            "find /mnt/ha.d/ha.cf /mnt/ha.d/haresources /mnt/ha.d/resources.crm /mnt/state /run -type f -perm -004";
+        for script in [
+            "cat /mnt/log/* /mnt/state/events/* /mnt/state/state /mnt/state/log /mnt/state/served /mnt/state/hooks.json",
+            &format!("{readable} -exec grep -aH '' {{}} +"),
+            "find /run /mnt/state; find /sys/fs/cgroup -path '*/hearth-*' -name 'db*'",
+        ] {
+            outputs.push((format!("`{script}` on {node}"), sh(&bench, node, script)));
+        }
+    }
+    let leaks = |(source, text): &(String, String)| {
+        text.lines()
+            .filter(|line| line.contains(MARK))
+            .take(3)
+            .map(|line| format!("{source}: {line}\n"))
+            .collect::<String>()
+    };
+    let leaks: String = outputs.iter().map(leaks).collect();
+    assert!(leaks.is_empty(), "{leaks}");
+
+    // The programs get the real values, and the masked name of a resource is accepted in commands.
+    assert_eq!(sh(&bench, "a", "cat /mnt/ha.d/recipient"), "https://chat.example.org/hooks/hush-webhook-5\n");
+    assert_eq!(sh(&bench, "b", "cat /mnt/ha.d/haresources"), HARESOURCES);
+    bench.order("a", &["why", "db::--password=*************"]);
+}
