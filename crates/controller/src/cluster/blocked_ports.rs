@@ -7,11 +7,12 @@ use crate::cluster::Cluster;
 use crate::cluster::connectivity::interface_of;
 use crate::cluster::paths::lines_to;
 use hearth_cib::PlacementKind;
+use hearth_membership::PeerLink;
 use hearth_types::{AutoFailback, GroupId, GroupSpec, LinkId, NodeName};
 use std::collections::BTreeSet;
 
-/// For how many keepalive intervals a heartbeat proves that its path works. A path counts as up for a whole deadtime, which may be
-/// longer than the cable was out.
+/// For how many keepalive intervals a heartbeat proves that its path works. A path counts as up for a whole deadtime, which is
+/// too long for this purpose.
 const FRESH_KEEPALIVES: u32 = 2;
 
 impl Cluster {
@@ -24,7 +25,7 @@ impl Cluster {
             let media = self.config.cluster.media.iter().enumerate();
             let links: Vec<usize> =
                 media.filter(|(_, it)| interface_of(it).as_deref() == Some(interface)).map(|(at, _)| at).collect();
-            for node in record.node_order.iter().filter(|node| self.is_port_blocked(node, &links)) {
+            for node in record.node_order.iter().filter(|node| self.is_port_blocked(node, interface, &links)) {
                 let groups = addresses.iter().filter_map(|id| Some(record.model.resource(id)?.0));
                 let is_away = |group: &&GroupSpec| {
                     record.assignments.get(&group.id).is_some_and(|it| rank(group, node) < rank(group, &it.node))
@@ -43,10 +44,10 @@ impl Cluster {
         fails_back && !self.blocked_ports().is_empty()
     }
 
-    /// Returns true if a live node should exchange heartbeats over `links`, and does so with no other node.
-    fn is_port_blocked(&self, node: &NodeName, links: &[usize]) -> bool {
+    /// Returns true if a live node should exchange heartbeats over the `links` of an interface, and does so with no other node.
+    fn is_port_blocked(&self, node: &NodeName, interface: &str, links: &[usize]) -> bool {
         let mut peers = self.members.peers().filter(|(_, peer)| peer.is_alive()).map(|(name, _)| name);
-        let works = |peer: &NodeName| self.exchanges_heartbeats(peer, links);
+        let works = |peer: &NodeName| self.exchanges_heartbeats(peer, interface, links);
         let has_path = |peer: &NodeName| {
             let lines = lines_to(&self.config.cluster.media, |address| self.is_address_of(peer, address));
             lines.iter().any(|line| links.contains(line))
@@ -64,11 +65,15 @@ impl Cluster {
     }
 
     /// Returns true if a heartbeat of a peer has just arrived over one of `links`, and the peer hears this node there too.
-    fn exchanges_heartbeats(&self, node: &NodeName, links: &[usize]) -> bool {
+    fn exchanges_heartbeats(&self, node: &NodeName, interface: &str, links: &[usize]) -> bool {
         let Some(peer) = self.members.peer(node) else { return false };
         let limit = self.config.cluster.timing.keepalive * FRESH_KEEPALIVES;
-        let is_fresh = |(link, state): (&LinkId, &hearth_membership::PeerLink)| {
-            links.contains(&usize::from(link.0)) && self.last_wake_at().since(state.last_heard_at) <= limit
+        // A cable may have been out for less than that.
+        let disturbed_at = self.connectivity.path_disturbed_at(node, interface);
+        let is_fresh = |(link, state): (&LinkId, &PeerLink)| {
+            links.contains(&usize::from(link.0))
+                && state.last_heard_at >= disturbed_at
+                && self.last_wake_at().since(state.last_heard_at) <= limit
         };
         // The peer may number its paths differently. It hears this node on all of them if it counts as many as this node does.
         let is_heard = |heard: u64| {

@@ -90,6 +90,11 @@ impl Node {
         if before.as_ref().is_none_or(|before| before.watchdog != heartbeat.watchdog) {
             remember_watchdog(&mut self.cluster, heartbeat);
         }
+        if before.as_ref().is_some_and(|before| before.unservable != heartbeat.unservable)
+            && !heartbeat.unservable.is_empty()
+        {
+            self.cluster.connectivity_mut().note_peer_fault(&heartbeat.from, received_at.min(now));
+        }
         if heartbeat.answer_now {
             self.fx.beat_now = true;
         }

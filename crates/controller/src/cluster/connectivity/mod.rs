@@ -87,6 +87,9 @@ pub(crate) struct Connectivity {
     /// Virtual IPs that nodes have although Hearth did not add them.
     #[serde(default, skip_serializing_if = "ForeignReports::is_empty")]
     pub foreign: ForeignReports,
+    /// When each peer last began to report resources that it cannot serve, for example because it has lost a carrier.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    peer_faults: BTreeMap<NodeName, Timestamp>,
 }
 
 impl Connectivity {
@@ -109,6 +112,7 @@ impl Connectivity {
             scripts: Scripts::default(),
             awaited: AwaitedInterfaces::default(),
             foreign: ForeignReports::default(),
+            peer_faults: BTreeMap::new(),
         };
         standing.reconfigure(config, digest);
         standing
@@ -124,6 +128,7 @@ impl Connectivity {
         self.own_pings.clear();
         self.nodes.clone_from(&config.nodes);
         self.members.retain(|_, node| config.nodes.contains(node));
+        self.peer_faults.retain(|node, _| config.nodes.contains(node));
         for target in config.ping_targets.iter().filter(|target| target.counts()) {
             let answered = old.iter().find(|known| known.name == target.name).and_then(|known| known.answered);
             self.targets.push(Target { name: target.name.clone(), answered, addresses: target.addresses.clone() });
@@ -257,6 +262,17 @@ impl Connectivity {
 
     pub(crate) fn home(&self, resource: &ResourceId) -> Option<&str> {
         self.homes.get(resource)
+    }
+
+    /// Notes that a peer reports a new list of resources that it cannot serve.
+    pub(crate) fn note_peer_fault(&mut self, peer: &NodeName, at: Timestamp) {
+        self.peer_faults.insert(peer.clone(), at);
+    }
+
+    /// Returns the latest time at which either end of the path to a peer may have lost its carrier.
+    pub(crate) fn path_disturbed_at(&self, peer: &NodeName, interface: &str) -> Timestamp {
+        let local = self.ports.get(interface).map(|port| port.since);
+        local.max(self.peer_faults.get(peer).copied()).unwrap_or(Timestamp::ZERO)
     }
 
     /// Returns the interfaces that carry heartbeats, each with its virtual IPs.
