@@ -58,7 +58,7 @@ impl Executor {
         }
         for spec in record.orphans.values() {
             // An orphan that is back in the model under other keys is stopped by what it was started with.
-            if record.model.resource(&spec.id).is_none() {
+            if record.model.resource(&spec.id).is_none() && self.orphan(record, &spec.id).is_some() {
                 self.known(spec, &GroupId::from(spec.id.as_str()));
             }
         }

@@ -4,7 +4,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use hearth_cib::{MemberState, Record};
-use hearth_types::{GroupId, OpAction, OpId, ResourceId, Timestamp};
+use hearth_types::{GroupId, OpAction, OpId, ResourceId, ResourceSpec, Timestamp};
 
 use crate::local::{Local, State};
 use crate::outbox::admitted;
@@ -216,7 +216,7 @@ impl Executor {
         for id in &orphans {
             let left = self.adoptable.get(*id).map(|left| left.spec.clone());
             let known = record.spec(id).is_some();
-            let spec = record.orphans.get(id).filter(|_| record.model.resource(id).is_none()).cloned();
+            let spec = self.orphan(record, id).filter(|_| record.model.resource(id).is_none()).cloned();
             if let Some(spec) = spec.or(left.filter(|_| !known)) {
                 let group = self.known(&spec, &GroupId::from(id.as_str())).group.clone();
                 self.index.groups.entry(group).or_default().insert((*id).clone());
@@ -243,9 +243,17 @@ impl Executor {
         }
     }
 
+    /// Returns a removed resource that this node must watch.
+    ///
+    /// A stateless one concerns only the nodes on which it may be active. Its flag can remain on a lost node for days, and its
+    /// successor runs meanwhile. A probe would mistake the successor for it, and stop it.
+    pub(crate) fn orphan<'a>(&self, record: &'a Record, id: &ResourceId) -> Option<&'a ResourceSpec> {
+        record.orphans.get(id).filter(|spec| !spec.is_stateless() || record.flag(id, &self.local).is_some())
+    }
+
     /// Whether a resource is one of this node's matters.
     pub(crate) fn stays(&self, record: &Record, id: &ResourceId, it: &Local) -> bool {
-        let recorded = it.in_model || record.orphans.contains_key(id) || record.flag(id, &self.local).is_some();
+        let recorded = it.in_model || self.orphan(record, id).is_some() || record.flag(id, &self.local).is_some();
         recorded || it.op.is_some() || it.holds() || self.adoptable.contains_key(id)
     }
 

@@ -2,6 +2,7 @@
 
 mod world;
 
+use hearth_cib::Entry;
 use hearth_executor::{Context, ExecutorInput, LocalState};
 use hearth_types::*;
 use std::time::Duration;
@@ -198,4 +199,19 @@ fn a_monitor_can_be_delayed_or_disabled() {
     let seconds: Vec<u64> = monitors("op monitor interval=5 start-delay=50").iter().map(|it| it.0).collect();
     assert_eq!(seconds, [50, 55, 60]);
     assert_eq!(monitors("op monitor interval=5 enabled=false"), []);
+}
+
+/// Harm: the probe of a removed stateless service finds the process of its successor, which is then stopped again and again.
+#[test]
+fn a_removed_stateless_resource_on_a_lost_node_is_not_probed_here() {
+    let mut world = World::ready(&["mail"]);
+    world.decide(Entry::Assign { group: "mail".into(), node: world::PEER.into(), reason: "test".into() });
+    world.decide(Entry::Lost { node: world::PEER.into(), admission: Admission(1) });
+    world.assign("mail");
+    world.run();
+    world.configure(&["mail2"]);
+    assert_eq!(world.actions(A_WHILE), ["stop mail"]);
+    assert!(world.record.orphans.contains_key(&"mail".into()));
+    world.pass(LONG);
+    assert!(!world.history.iter().any(|action| action == "probe mail"), "{:?}", world.history);
 }
