@@ -208,7 +208,7 @@ fn a_removed_stateless_resource_on_a_lost_node_is_not_probed_here() {
     world.decide(Entry::Assign { group: "mail".into(), node: world::PEER.into(), reason: "test".into() });
     world.decide(Entry::Lost { node: world::PEER.into(), admission: Admission(1) });
     world.assign("mail");
-    world.run();
+    assert_eq!(world.actions(A_WHILE), ["start mail"]);
     world.configure(&["mail2"]);
     assert_eq!(world.actions(A_WHILE), ["stop mail"]);
     assert!(world.record.orphans.contains_key(&"mail".into()));
