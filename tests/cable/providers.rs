@@ -15,6 +15,7 @@ cd "$HA_cloud" || exit 1
 echo "$HA_CURHOST $*" >>calls
 [ ! -e "hangs-$HA_CURHOST" ] || exec sleep 1000
 [ ! -e "refuses-$HA_CURHOST" ] || { echo 'ERROR: 429 rate limit exceeded' >&2; exit 1; }
+[ "$1" != take ] || [ ! -e "read-only-$HA_CURHOST" ] || { echo 'ERROR: 403 forbidden' >&2; exit 1; }
 holder=$(tail -n 1 holders 2>/dev/null)
 case $1 in
 take | start) if [ -e slow ]; then echo "$HA_CURHOST" >>pending; else echo "$HA_CURHOST" >>holders; fi ;;
@@ -148,6 +149,82 @@ fn three_nodes_fail_over_without_fencing_through_a_rate_limit() {
     cloud.set(&format!("refuses-{owner}"), false);
     cloud.await_holder(&owner);
     cloud.bench.wait("c", "the group is running", |status| status.groups[0].state == "started");
+}
+
+/// Harm: a group stays on a node whose token cannot move the address, or fails back to it again and again (R-TAKE-19).
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_group_whose_address_does_not_arrive_moves_on() {
+    let mut cloud = Cloud::new(&["a", "b", "c"], "assigned::test");
+    cloud.set("read-only-b", true);
+    cloud.bench.cluster.lab.power_off("a").unwrap();
+    cloud.await_holder("c");
+    assert!(cloud.lines("calls").iter().any(|call| call.starts_with("b take")));
+    let status = cloud.await_summary("c", "did not assign 10.77.0.50 to b: `take` exited with 1");
+    assert_eq!(status.groups[0].node.as_deref(), Some("c"));
+    cloud.bench.order("c", &["clear"]);
+    cloud.bench.wait("c", "b is a standby again", |status| !status.summary.contains("did not assign"));
+}
+
+/// Harm: the failover goes to a standby whose token is known to have expired.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_standby_that_reaches_the_provider_is_preferred() {
+    let mut cloud = Cloud::new(&["a", "b", "c"], "assigned::test");
+    cloud.set("refuses-b", true);
+    cloud.await_summary("c", "a failover to b may not work");
+    cloud.bench.cluster.lab.power_off("a").unwrap();
+    cloud.await_holder("c");
+    assert!(!cloud.lines("calls").iter().any(|call| call.starts_with("b take")));
+}
+
+/// Harm: during an outage of the provider, the group is restarted on one node after the other.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn an_overdue_group_stays_until_another_node_reaches_the_provider() {
+    let cloud = Cloud::new(&["a", "b"], "assigned::test");
+    cloud.set("read-only-a", true);
+    cloud.set("hangs-b", true);
+    cloud.assign("elsewhere");
+    await_log(&cloud.bench, "a", "The provider has not assigned 10.77.0.50");
+    let status = cloud.await_summary("a", "a failover to b may not work");
+    assert_eq!(status.groups[0].node.as_deref(), Some("a"));
+    assert!(!cloud.lines("calls").iter().any(|call| call.starts_with("b take")));
+    cloud.set("hangs-b", false);
+    cloud.await_holder("b");
+}
+
+/// Harm: a cloud image adds the assigned address at boot, and the group then starts nowhere.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn an_address_that_the_image_added_is_adopted_only_if_the_provider_confirms_it() {
+    for node in ["a", "b"] {
+        let mut cloud = Cloud::new(&["a", "b"], "assigned::test");
+        let cluster = &mut cloud.bench.cluster;
+        cluster.lab.freeze("b").unwrap();
+        for name in ["a", "b"] {
+            cluster.lab.power_off(name).unwrap();
+        }
+        for name in ["a", "b"] {
+            cluster.lab.power_on(name).unwrap();
+            cluster.serve(name, UDP).unwrap();
+            cloud.bench.observer.attach(&cluster.lab, name).unwrap();
+        }
+        cluster.lab.machine(node).unwrap().run(&["ip", "addr", "add", "10.77.0.50/24", "dev", "eth0"]).unwrap();
+        cloud.assign("elsewhere");
+        let queries = || cloud.lines("calls").iter().filter(|call| call.starts_with(&format!("{node} where"))).count();
+        let seen = queries();
+        ["a", "b"].into_iter().for_each(|name| cloud.bench.cluster.start(name).unwrap());
+        cloud.until("queries about the foreign address", || queries() > seen + 5);
+        cloud.await_summary("a", "Hearth did not add it");
+        cloud.assign(node);
+        let is_healthy = |status: &Status| status.health == "ok" && status.groups[0].state == "started";
+        let owner = cloud.bench.wait("a", "the group is running", is_healthy).groups[0].node.clone().unwrap();
+        cloud.bench.settled(&owner);
+        // The address is now under the lease, and moves like any other.
+        cloud.bench.order(&owner, &["standby"]);
+        cloud.bench.settled(if owner == "a" { "b" } else { "a" });
+    }
 }
 
 /// Harm: both sides of a split take the address from each other for as long as it lasts.

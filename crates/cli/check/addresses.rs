@@ -80,10 +80,11 @@ fn assigned(config: &Config, provider: &Provider) -> String {
     format!(
         "{} is requested by {}; the provider's own delay adds to every move. The owner verifies it every {}, and standby \
          nodes test their credentials every {}. If the provider does not answer, the service keeps running, but the address \
-         cannot move.{split}",
+         cannot move. If the address has not arrived after {}, another node tries.{split}",
         provider.address.ip,
         provider.word,
         span(provider.interval),
-        span(provider.standby_interval())
+        span(provider.standby_interval()),
+        span(provider.take_timeout)
     )
 }

@@ -37,6 +37,11 @@ impl Addressing {
         self.anycast.iter().flat_map(|line| &line.addresses).map(|address| address.ip)
     }
 
+    /// Returns the number of virtual IPs that use the program of `provider`. They share the provider's rate limit.
+    pub fn sharers(&self, provider: &Provider) -> u32 {
+        self.providers.values().filter(|other| other.program == provider.program).count() as u32
+    }
+
     /// Returns the number of providers, probe ports and anycast addresses. Each has a node attribute.
     pub fn attribute_count(&self) -> usize {
         self.providers.len() + self.probes.len() + self.anycast_addresses().count()

@@ -181,7 +181,7 @@ impl Executor {
             }
             ExecutorInput::AddressChanged { resource, change } => self.disturbed(now, &resource, change, out),
             ExecutorInput::AddressHome { resource, present } => self.address_home(now, &resource, present),
-            ExecutorInput::ForeignAddresses(foreign) => self.set_foreign(foreign),
+            ExecutorInput::ForeignAddresses(foreign) => self.set_foreign(now, foreign),
             ExecutorInput::ProcessEnded { resource } => self.process_ended(now, &resource),
             ExecutorInput::Watched { resource } => {
                 if let Some(op) = self.resources.get_mut(&resource).and_then(|it| it.op.as_mut()) {
@@ -382,10 +382,14 @@ impl Executor {
     }
 
     /// A conflict also ends when the node that has the address goes silent, so the network is probed before the next start.
-    fn set_foreign(&mut self, foreign: BTreeMap<ResourceId, String>) {
+    /// And it ends when the driver adopts the address, so this node is probed as well.
+    fn set_foreign(&mut self, now: Timestamp, foreign: BTreeMap<ResourceId, String>) {
         for id in core::mem::replace(&mut self.foreign, foreign).keys() {
             if let Some(it) = self.resources.get_mut(id) {
                 it.wire_owed = true;
+                if it.state == State::Stopped && !self.foreign.contains_key(id) {
+                    it.monitor_at = Some(now);
+                }
             }
         }
         self.rouse();

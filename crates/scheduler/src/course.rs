@@ -87,6 +87,9 @@ impl Course {
         {
             return None;
         }
+        if record.attributes != by.attributes && crate::provider::has_changed(record, by) {
+            return None;
+        }
         let mut groups = record.concerned_since(by)?;
         if !view.graph.checks().is_empty() && record.attributes != by.attributes {
             groups.extend(view.graph.checks().keys().cloned());

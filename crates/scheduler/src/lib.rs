@@ -20,6 +20,7 @@ mod choose;
 mod course;
 mod explain;
 mod foreign;
+mod provider;
 pub mod reason;
 mod verdict;
 mod wanted;
@@ -35,6 +36,7 @@ use serde::{Deserialize, Serialize};
 pub use course::{Course, Wished};
 pub use explain::{places, scores};
 pub use foreign::ForeignAddress;
+pub use provider::{is_overdue, provider_attribute};
 pub use verdict::MONITOR_FAILURES;
 pub use wanted::Demand;
 

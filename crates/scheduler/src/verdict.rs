@@ -7,7 +7,7 @@ use hearth_graph::NodeCheck;
 use hearth_types::{FailureScope, GroupSpec, NodeName, OnFail, OpAction, ResourceKind, ResourceSpec};
 
 use crate::reason::Condition;
-use crate::{Alive, Cause, foreign};
+use crate::{Alive, Cause, foreign, provider};
 
 /// So often a resource is started again in place after it failed while it ran; then the next node is tried.
 pub const MONITOR_FAILURES: u32 = 3;
@@ -115,7 +115,17 @@ pub(crate) fn obstacle_by(
     }
     unmet_check(record, view, group, name)
         .or_else(|| of_group(record, view, group, name))
+        .or_else(|| of_providers(record, view, group, name))
         .or_else(|| general.worn.clone())
+}
+
+/// Returns a provider that makes another node better. Like repeated failures, it yields if no other node can run the group.
+fn of_providers(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -> Option<Obstacle> {
+    if record.attributes.is_empty() {
+        return None;
+    }
+    let mut addresses = record.overrides.enabled_members(group).iter().filter_map(ResourceSpec::address);
+    leave(Cause::MonitorFailed, addresses.find_map(|it| provider::drawback(record, view, name, it.ip))?)
 }
 
 /// Returns the results of a group's required or preferred checks on a node, each with the name of the check.

@@ -18,6 +18,9 @@ const EVERYBODY: &str = "everybody";
 const ATTRIBUTES_MAX: usize = 64;
 /// Providers limit the rate of requests, so the owner queries them less often than it monitors resources.
 const PROVIDER_INTERVAL: Duration = Duration::from_secs(60);
+/// The default interval grows for each such number of addresses that share a program. The owners then make at most 300 queries
+/// an hour, which cost a quarter of the 3,600 requests that Hetzner Cloud allows a project.
+const ADDRESSES_PER_INTERVAL: u32 = 5;
 
 impl Reader<'_> {
     /// Returns true for `assigned::` and `probe::`. A site's own script with such a name is still a resource.
@@ -87,7 +90,14 @@ impl Reader<'_> {
         let (where_timeout, take_timeout) = (self.defaults.timeouts.monitor, self.defaults.timeouts.start);
         let (word, interval) = (word.text.to_string(), PROVIDER_INTERVAL);
         let provider = Provider { word, address, program, args, interval, where_timeout, take_timeout };
-        self.observers.addressing.providers.insert(id, provider);
+        let addressing = &mut self.observers.addressing;
+        addressing.providers.insert(id, provider.clone());
+        let interval = PROVIDER_INTERVAL * addressing.sharers(&provider).div_ceil(ADDRESSES_PER_INTERVAL);
+        addressing
+            .providers
+            .values_mut()
+            .filter(|it| it.program == provider.program)
+            .for_each(|it| it.interval = interval);
     }
 
     /// Returns true if a line starts with `everybody`, unless a node has that name.

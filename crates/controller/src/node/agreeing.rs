@@ -48,6 +48,9 @@ impl Node {
                         self.requests.note_record_change(now, index);
                     }
                     self.epoch.forget_older_word(&entry);
+                    if let (hearth_cib::Entry::Clear { subject, .. }, None) = (&*entry, &rejection) {
+                        self.resources.clear_missed_addresses(&self.cluster, subject);
+                    }
                     self.dc.note_applied(&self.cluster, &mut self.fx, now, &entry, rejection);
                 }
                 LedgerOut::EpochBegan { epoch, voters } => {

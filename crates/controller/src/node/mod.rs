@@ -370,7 +370,7 @@ impl Node {
             self.follow_node_checks(now);
             self.run_executor(now);
             self.lease.report(&mut self.cluster, &mut self.agreement, &mut self.resources, now);
-            self.resources.follow_address_reports(&self.cluster, now);
+            self.resources.follow_address_reports(&self.cluster, &mut self.fx, now);
             self.resources.attributes_mut().tell_attributes(&mut self.cluster, &mut self.agreement, now);
             self.update_record(now);
             self.answer_orders(now);

@@ -2,9 +2,10 @@
 
 use crate::cluster::Cluster;
 use crate::report::summary::{Headline, enumerate};
-use crate::resources::addressing::{anycast_attribute, probe_attribute, provider_attribute};
+use crate::resources::addressing::{anycast_attribute, probe_attribute};
 use hearth_config::Provider;
 use hearth_control::{AttributeOf, GroupHealth, GroupView, Status};
+use hearth_scheduler::provider_attribute;
 use std::net::IpAddr;
 
 /// A sentence for the headline, with the health that it allows at best.
@@ -70,7 +71,8 @@ fn provider_wait(provider: &Provider, owner: &str, value: Option<&str>) -> Optio
             );
             ("failed", text)
         }
-        Some(("waiting", error)) if !error.is_empty() => ("failed", format!("{waiting}: {error}.")),
+        Some(("overdue", "")) => ("failed", format!("{waiting}, which has taken too long.")),
+        Some(("waiting" | "overdue", error)) if !error.is_empty() => ("failed", format!("{waiting}: {error}.")),
         _ => ("degraded", format!("{waiting}.")),
     };
     Some(Finding { health, text })
@@ -79,7 +81,15 @@ fn provider_wait(provider: &Provider, owner: &str, value: Option<&str>) -> Optio
 fn provider_errors(status: &Status, ip: IpAddr) -> Vec<Finding> {
     let name = provider_attribute(ip);
     let finding = |node| {
-        let effect = match attribute(status, node, &name)?.split_once(": ")? {
+        let value = attribute(status, node, &name)?;
+        if let Some(error) = value.strip_prefix("missed") {
+            let text = format!(
+                "The provider did not assign {ip} to {node}{error}. A failover to {node} may not work; fix the cause, then \
+                 run `hearth clear`."
+            );
+            return Some(Finding { health: "degraded", text });
+        }
+        let effect = match value.split_once(": ")? {
             ("unknown", error) => format!("the service keeps running: {error}"),
             ("standby", error) => format!("a failover to {node} may not work: {error}"),
             _ => return None,

@@ -1,14 +1,15 @@
 //! What the driver needs to reset clients, call providers, answer probes and serve anycast addresses, and what it reports back.
 //!
-//! None of this affects who owns a group. The reports become events and node attributes, so every node can show them.
+//! The reports become events and node attributes, so every node can show them. The planner reads those of providers.
 
 use super::Resources;
 use crate::alerts::alert_program;
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::{Output, Severity};
-use hearth_cib::{MemberState, Record, ResourceState};
+use hearth_cib::{ClearSubject, MemberState, Record, ResourceState};
 use hearth_executor::LocalState;
+use hearth_scheduler::{is_overdue, provider_attribute};
 use hearth_types::output::one_line;
 use hearth_types::{GroupId, GroupSpec, OpAction, ResourceId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -47,6 +48,10 @@ pub struct AddressDuties {
     pub probed: BTreeSet<GroupId>,
     /// The virtual IPs with a provider whose group is in maintenance.
     pub in_maintenance: BTreeSet<ResourceId>,
+    /// The virtual IPs whose provider a standby must query now, because the address has not reached its owner.
+    pub overdue: BTreeSet<ResourceId>,
+    /// The virtual IPs with a provider that this node has although Hearth did not add them.
+    pub foreign: BTreeSet<ResourceId>,
     /// Whether this node is the second of two and continues without an unfenced peer, so it must not fight for an address.
     pub must_yield: bool,
     /// The number of peers that are alive.
@@ -75,6 +80,10 @@ pub enum ProviderState {
     Unknown(String),
     /// The unreachable peer keeps taking the address back, so this node has stopped requesting it.
     Yielded,
+    /// As `Waiting`, but for so long that another node should try.
+    Overdue(Option<String>),
+    /// This node is a standby, and its query has succeeded while the owner is overdue.
+    Ready,
 }
 
 /// A report of the driver.
@@ -113,12 +122,11 @@ pub enum AddressReport {
         /// Whether the reason is a failure, not a standby or a shutdown.
         is_failure: bool,
     },
-}
-
-/// Returns the name of the node attribute for a provider. Its value is `here`, `yielded`, or `waiting`, `unknown` or `standby`,
-/// each of which may be followed by a colon and an error.
-pub(crate) fn provider_attribute(ip: IpAddr) -> String {
-    format!("assigned::{ip}")
+    /// The provider sends the packets for a foreign address to this node.
+    ForeignConfirmed {
+        /// The virtual IP.
+        resource: ResourceId,
+    },
 }
 
 /// Returns the name of the node attribute that holds the error of a probe port.
@@ -141,16 +149,30 @@ struct Change {
     event: Option<(Severity, &'static str, String)>,
 }
 
-fn provider_change(ip: IpAddr, state: &ProviderState, had_value: bool) -> Change {
+fn provider_change(ip: IpAddr, state: &ProviderState, before: Option<&str>) -> Change {
     let failed = |kind: &str, error: &str, effect: &str| {
         let text = format!("The provider of {ip} does not answer: {}. {effect}", brief(error));
         (Some(format!("{kind}: {}", brief(error))), Some((Severity::Warning, "provider-unknown", text)))
     };
     let plain = |value: &str, severity, name, text| (Some(value.to_owned()), Some((severity, name, text)));
+    let had_missed = before.and_then(|it| it.strip_prefix("overdue").or_else(|| it.strip_prefix("missed")));
     let (value, event) = match state {
+        // A query does not show that a request would work now: the token may be read-only.
+        ProviderState::Standby(None) | ProviderState::Ready if had_missed.is_some() => {
+            (had_missed.map(|error| format!("missed{error}")), None)
+        }
+        ProviderState::Ready => (Some("ready".to_owned()), None),
+        ProviderState::Overdue(error) => {
+            let error = error.as_deref().map(|error| format!(": {}", brief(error))).unwrap_or_default();
+            let text = format!(
+                "The provider has not assigned {ip} to this node{error}. The group will move if another node reaches the \
+                 provider."
+            );
+            plain(&format!("overdue{error}"), Severity::Error, "provider-overdue", text)
+        }
         ProviderState::Standby(None) => {
             let text = format!("This node is a standby for {ip}, and no query to its provider has failed.");
-            (None, had_value.then_some((Severity::Debug, "provider-standby", text)))
+            (None, before.and(Some((Severity::Debug, "provider-standby", text))))
         }
         ProviderState::Standby(Some(error)) => failed("standby", error, "A failover to this node may not work."),
         ProviderState::Waiting(Some(error)) => failed("waiting", error, "Clients may not reach this node; retrying."),
@@ -187,6 +209,9 @@ impl Resources {
     pub(crate) fn address_duties(&self, cluster: &Cluster) -> AddressDuties {
         let (config, local) = (cluster.config(), cluster.local());
         let mut duties = AddressDuties { is_draining: cluster.shutdown().is_some(), ..AddressDuties::default() };
+        let foreign = cluster.connectivity().foreign.of(local).into_iter().flat_map(|it| it.keys());
+        duties.foreign = foreign.filter(|id| config.addressing.providers.contains_key(*id)).cloned().collect();
+        duties.overdue.clone_from(&self.overdue_addresses);
         let Some(record) = cluster.record() else {
             let addresses = self.guarded.iter().filter_map(|it| Some((it.id.clone(), it.address()?.ip)));
             duties.addresses = addresses.map(|(id, ip)| (id, (ip, AddressRole::Absent))).collect();
@@ -252,9 +277,18 @@ impl Resources {
                 fx.events.note(now, Severity::Info, "clients-reset", resource, text);
                 return;
             }
+            AddressReport::ForeignConfirmed { resource } => {
+                let resources = self.guarded.iter().filter(|it| it.id == resource).cloned().collect();
+                fx.out.push(Output::AdoptAddresses { resources });
+                let text = format!(
+                    "{resource} is already on this node and its provider points here, so Hearth is adopting it."
+                );
+                fx.events.record_cause(now, Severity::Info, "provider-adopting", resource, text);
+                return;
+            }
             AddressReport::Provider { ip, state } => {
                 let name = provider_attribute(ip);
-                let change = provider_change(ip, &state, self.address_attributes.contains_key(&name));
+                let change = provider_change(ip, &state, self.address_attributes.get(&name).and_then(Option::as_deref));
                 (name, change)
             }
             AddressReport::Probe { port, error } => {
@@ -279,11 +313,45 @@ impl Resources {
         self.address_attributes.insert(name, change.value);
     }
 
+    /// Handles `hearth clear`: forgets that the providers did not assign these addresses to this node.
+    pub(crate) fn clear_missed_addresses(&mut self, cluster: &Cluster, subject: &ClearSubject) {
+        for (id, provider) in &cluster.config().addressing.providers {
+            let is_meant = match subject {
+                ClearSubject::All => true,
+                ClearSubject::Resource(resource) => resource == id,
+                ClearSubject::Group(group) => {
+                    cluster.config().resources.resource(id).is_some_and(|it| it.0.id == *group)
+                }
+            };
+            if let Some(value) = self.address_attributes.get_mut(&provider_attribute(provider.address.ip)) {
+                value.take_if(|value| is_meant && value.starts_with("missed"));
+            }
+        }
+    }
+
+    /// Notes the addresses that have not reached their owner on another node. The event also renews the driver's duties.
+    fn follow_overdue_addresses(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
+        let Some(record) = cluster.record() else { return };
+        let peers = || cluster.members().peers().filter(|(_, peer)| peer.is_alive());
+        let providers = cluster.config().addressing.providers.iter();
+        let overdue = providers.filter(|(_, it)| peers().any(|(node, _)| is_overdue(record, node, it.address.ip)));
+        let overdue: BTreeSet<ResourceId> = overdue.map(|(id, _)| id.clone()).collect();
+        for id in overdue.symmetric_difference(&self.overdue_addresses) {
+            let text = match overdue.contains(id) {
+                true => format!("{id} has not reached its owner, so this node is querying the provider."),
+                false => format!("No other node is overdue for {id} any more."),
+            };
+            fx.events.note(now, Severity::Debug, "provider-standby", id, text);
+        }
+        self.overdue_addresses = overdue;
+    }
+
     /// Keeps this node's attributes equal to the reports, and removes those that the configuration no longer has.
-    pub(crate) fn follow_address_reports(&mut self, cluster: &Cluster, now: Timestamp) {
+    pub(crate) fn follow_address_reports(&mut self, cluster: &Cluster, fx: &mut Effects, now: Timestamp) {
         if self.address_attributes.is_empty() || !cluster.record().is_some_and(|it| it.is_admitted(cluster.local())) {
             return;
         }
+        self.follow_overdue_addresses(cluster, fx, now);
         let addressing = &cluster.config().addressing;
         let providers = addressing.providers.values().map(|it| provider_attribute(it.address.ip));
         let others = addressing.probes.keys().map(|port| probe_attribute(*port));

@@ -72,6 +72,9 @@ pub(crate) struct Resources {
     /// The node attributes that follow from the driver's reports on addresses.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     address_attributes: BTreeMap<String, Option<String>>,
+    /// The virtual IPs whose provider has not assigned them in time to their owner, which is another node.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    overdue_addresses: BTreeSet<ResourceId>,
 }
 
 /// Read access for the other parts.
@@ -170,6 +173,7 @@ impl Resources {
             hook_states: BTreeMap::new(),
             watched_members: BTreeSet::new(),
             address_attributes: BTreeMap::new(),
+            overdue_addresses: BTreeSet::new(),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The work that lets clients follow a virtual IP where ARP is not enough: resetting their connections, calling providers,
 //! answering load balancers, and serving anycast addresses.
 //!
-//! The core loop passes on the controller's [`AddressDuties`] when they change. Nothing here affects who owns a group.
+//! The core loop passes on the controller's [`AddressDuties`] when they change.
 
 mod anycast;
 mod probe;
@@ -95,8 +95,8 @@ pub(crate) struct Addresses {
     /// The addresses that this daemon is adding. Only for those can it assume that the provider points elsewhere.
     added: BTreeSet<ResourceId>,
     reset: reset::Handle,
-    /// The settings are the provider and whether this node owns the address.
-    providers: Tasks<ResourceId, (hearth_config::Provider, bool)>,
+    /// The settings are the provider, the number of addresses that share its program, and whether this node owns the address.
+    providers: Tasks<ResourceId, (hearth_config::Provider, u32, bool)>,
     probes: Tasks<u16, probe::Settings>,
     anycast: anycast::Lines,
 }
@@ -141,15 +141,22 @@ impl Addresses {
         self.reset.update(config, &duties);
         let role = |id| duties.addresses.get(id).map_or(AddressRole::Absent, |(_, role)| *role);
         let providers = addressing.providers.iter().filter(|(id, _)| may_run_here(config, id));
-        let providers = providers.map(|(id, provider)| (id.clone(), (provider.clone(), role(id).is_here())));
-        self.providers.run(providers.collect(), |id, (provider, is_owner)| {
+        let providers = providers
+            .map(|(id, provider)| (id.clone(), (provider.clone(), addressing.sharers(provider), role(id).is_here())));
+        self.providers.run(providers.collect(), |id, (provider, sharers, is_owner)| {
             let (context, provider) = (context.clone(), provider.clone());
             if !is_owner {
-                return tokio::spawn(provider::check_credentials(context, provider));
+                return tokio::spawn(provider::check_credentials(context, id.clone(), provider));
             }
             let (reset, ip) = (self.reset.clone(), provider.address.ip);
             let on_assigned = move || reset.repeat(ip);
-            tokio::spawn(provider::keep_assigned(context, id.clone(), provider, self.added.contains(id), on_assigned))
+            tokio::spawn(provider::keep_assigned(
+                context,
+                id.clone(),
+                (provider, *sharers),
+                self.added.contains(id),
+                on_assigned,
+            ))
         });
         let probes = addressing.probes.iter().filter(|(_, group)| duties.probed.contains(*group));
         let probes = probes.map(|(port, group)| {

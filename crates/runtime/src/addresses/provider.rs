@@ -1,6 +1,7 @@
 //! Keeps a provider's address pointed at its owner, and tests the credentials of standby nodes.
 //!
-//! A provider that does not answer changes only the status. No call here can stop or move a service.
+//! No call here stops a service. The planner moves a group only if its address has not arrived, and a standby reaches the
+//! provider (R-TAKE-19).
 
 use super::Context;
 use hearth_agents::provider::{Location, Program};
@@ -8,14 +9,16 @@ use hearth_config::Provider;
 use hearth_controller::{AddressDuties, AddressReport, ProviderState};
 use hearth_types::ResourceId;
 use std::time::{Duration, Instant};
-use tokio::time::sleep;
 
-/// The pause before the first query after a change. Each further pause is twice as long.
+/// The pause before the first query after a change. Each further pause is twice as long, or more if many addresses share the
+/// program.
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
-/// The longest pause while an accepted request has not taken effect.
+/// The longest pause while an accepted request has not taken effect, for each address that shares the program.
 const WAITING_PAUSE_MAX: Duration = Duration::from_secs(5);
-/// The longest pause after errors while clients may not reach this node.
+/// The longest pause after errors while clients may not reach this node, for each address that shares the program.
 const ERROR_PAUSE_MAX: Duration = Duration::from_secs(15);
+/// An address is overdue after this many failed calls in a row, which take about 15 s, even if a request may take longer.
+const ERRORS_UNTIL_OVERDUE: u32 = 6;
 /// A standby waits this long before its first query, which leaves the provider's rate limit to the new owner.
 const STANDBY_DELAY: Duration = Duration::from_secs(10);
 /// The requests of a node that must yield: one to take the address, and one to correct a request that landed late.
@@ -41,6 +44,8 @@ struct Situation {
 /// Decides the owner's next call, and the pause before it.
 struct Assignment<'a> {
     provider: &'a Provider,
+    /// The number of addresses that share the provider's rate limit, including this one.
+    sharers: u32,
     situation: Situation,
     state: ProviderState,
     pause: Duration,
@@ -53,13 +58,16 @@ struct Assignment<'a> {
     /// The times that this node has claimed the address against an unreachable peer.
     contested: u32,
     here_since: Option<Instant>,
+    /// Since when the address has been requested in vain, apart from maintenance.
+    waiting_since: Option<Instant>,
 }
 
 impl<'a> Assignment<'a> {
     /// `is_new` is false for an address that an earlier daemon has added, and that presumably points here.
-    fn new(provider: &'a Provider, is_new: bool) -> Assignment<'a> {
+    fn new(provider: &'a Provider, sharers: u32, is_new: bool) -> Assignment<'a> {
         Assignment {
             provider,
+            sharers,
             situation: Situation::default(),
             state: if is_new { ProviderState::Waiting(None) } else { ProviderState::Here },
             pause: FIRST_PAUSE,
@@ -68,13 +76,27 @@ impl<'a> Assignment<'a> {
             requests: 0,
             contested: u32::from(!is_new),
             here_since: None,
+            waiting_since: None,
+        }
+    }
+
+    /// Returns the state to report, in which a long wait is overdue.
+    fn report(&mut self, now: Instant) -> ProviderState {
+        let (ProviderState::Waiting(error), false) = (&self.state, self.situation.in_maintenance) else {
+            self.waiting_since = None;
+            return self.state.clone();
+        };
+        let waited = now - *self.waiting_since.get_or_insert(now);
+        match waited >= self.provider.take_timeout || self.errors >= ERRORS_UNTIL_OVERDUE {
+            true => ProviderState::Overdue(error.clone()),
+            false => self.state.clone(),
         }
     }
 
     fn on_take(&mut self, result: Result<(), String>, now: Instant) -> (Call, Duration) {
         if let Err(error) = result {
             self.state = ProviderState::Waiting(Some(error));
-            return (Call::Where, self.back_off(ERROR_PAUSE_MAX));
+            return (Call::Where, self.back_off(ERROR_PAUSE_MAX * self.sharers));
         }
         (self.requested_at, self.requests, self.pause) = (Some(now), self.requests + 1, FIRST_PAUSE);
         self.contested = if self.situation.must_yield { self.contested + 1 } else { 1 };
@@ -110,7 +132,7 @@ impl<'a> Assignment<'a> {
             return (Call::Where, self.next_pause(self.provider.interval));
         }
         if self.is_pending(now) {
-            return (Call::Where, self.next_pause(WAITING_PAUSE_MAX));
+            return (Call::Where, self.next_pause(WAITING_PAUSE_MAX * self.sharers));
         }
         if self.has_used_its_requests() && location == Location::Elsewhere {
             self.state = ProviderState::Yielded;
@@ -126,7 +148,10 @@ impl<'a> Assignment<'a> {
             ProviderState::Waiting(_) => {
                 self.state = ProviderState::Waiting(Some(error));
                 let may_take = !self.is_pending(now) && !self.has_used_its_requests() && !self.situation.in_maintenance;
-                return (if may_take { Call::Take } else { Call::Where }, self.back_off(ERROR_PAUSE_MAX));
+                return (
+                    if may_take { Call::Take } else { Call::Where },
+                    self.back_off(ERROR_PAUSE_MAX * self.sharers),
+                );
             }
             // A single error is not worth an alert.
             ProviderState::Here if self.errors > 0 => self.state = ProviderState::Unknown(error),
@@ -149,13 +174,13 @@ impl<'a> Assignment<'a> {
 
     fn next_pause(&mut self, longest: Duration) -> Duration {
         let pause = self.pause.min(longest).min(self.provider.interval);
-        self.pause = pause * 2;
+        self.pause = pause * (2 + self.sharers / 8);
         pause
     }
 
     fn back_off(&mut self, longest: Duration) -> Duration {
         self.errors += 1;
-        (FIRST_PAUSE * (1 << self.errors.min(10))).min(longest).min(self.provider.interval)
+        (FIRST_PAUSE * (1 << self.errors.min(12))).min(longest).min(self.provider.interval)
     }
 }
 
@@ -167,7 +192,7 @@ fn program(provider: &Provider) -> Program<'_> {
 pub(super) async fn keep_assigned(
     mut context: Context,
     id: ResourceId,
-    provider: Provider,
+    (provider, sharers): (Provider, u32),
     is_new: bool,
     on_assigned: impl Fn(),
 ) {
@@ -176,13 +201,14 @@ pub(super) async fn keep_assigned(
         in_maintenance: duties.in_maintenance.contains(&id),
         live_peers: duties.live_peers,
     };
-    let mut assignment = Assignment::new(&provider, is_new);
+    let mut assignment = Assignment::new(&provider, sharers, is_new);
     let (mut call, mut pause) = (if is_new { Call::Take } else { Call::Where }, Duration::ZERO);
     let mut reported = None;
     assignment.situation = situation(&context.duties.borrow());
     loop {
-        if reported.replace(assignment.state.clone()).as_ref() != Some(&assignment.state) {
-            context.report(AddressReport::Provider { ip: provider.address.ip, state: assignment.state.clone() });
+        let state = assignment.report(Instant::now());
+        if reported.replace(state.clone()).as_ref() != Some(&state) {
+            context.report(AddressReport::Provider { ip: provider.address.ip, state });
             if assignment.state == ProviderState::Here {
                 on_assigned();
             }
@@ -209,24 +235,39 @@ pub(super) async fn keep_assigned(
 }
 
 /// Runs on a standby until the future is dropped, so that an expired token is found before a failover needs it.
-pub(super) async fn check_credentials(context: Context, provider: Provider) {
-    let report = |error| {
-        context.report(AddressReport::Provider { ip: provider.address.ip, state: ProviderState::Standby(error) });
-    };
-    report(None);
+///
+/// Also queries at once when the owner is overdue, or when something else has added the address here, as cloud images do at boot.
+pub(super) async fn check_credentials(mut context: Context, id: ResourceId, provider: Provider) {
+    let occasion = |duties: &AddressDuties| (duties.overdue.contains(&id), duties.foreign.contains(&id));
     let (soon, mut errors) = (STANDBY_DELAY.min(provider.interval), 0);
-    let mut pause = soon;
+    let (mut state, mut reported, mut pause) = (ProviderState::Standby(None), None, soon);
+    let (mut known, mut is_confirmed) = ((false, false), false);
     loop {
-        sleep(pause).await;
-        let error = program(&provider).locate(&context.scripts(), provider.where_timeout).await.err();
-        let had_failed = errors >= 2;
-        errors = if error.is_some() { (errors + 1).min(3) } else { 0 };
-        if had_failed != (errors >= 2) {
-            report(error);
+        if reported.replace(state.clone()).as_ref() != Some(&state) {
+            context.report(AddressReport::Provider { ip: provider.address.ip, state: state.clone() });
         }
+        let change = async { context.duties.wait_for(|it| occasion(it) != known).await.map(|it| occasion(&it)) };
+        if let Ok(Ok(changed)) = tokio::time::timeout(pause, change).await {
+            known = changed;
+        }
+        let (is_overdue, is_foreign) = known;
+        let result = program(&provider).locate(&context.scripts(), provider.where_timeout).await;
+        is_confirmed &= is_foreign;
+        if is_foreign && result == Ok(Location::Here) && !std::mem::replace(&mut is_confirmed, true) {
+            context.report(AddressReport::ForeignConfirmed { resource: id.clone() });
+        }
+        errors = if result.is_err() { (errors + 1).min(3) } else { 0 };
+        state = match result {
+            Ok(_) if is_overdue => ProviderState::Ready,
+            Err(_) if errors > 2 => state,
+            // A single error is not worth an alert.
+            result => ProviderState::Standby(result.err().filter(|_| errors == 2)),
+        };
+        let is_urgent = is_overdue || (is_foreign && !is_confirmed);
         pause = match errors {
-            0 => provider.standby_interval(),
+            0 if !is_urgent => provider.standby_interval(),
             1 => soon,
+            2.. if is_urgent => provider.interval / 4,
             _ => provider.interval,
         };
     }
@@ -257,7 +298,7 @@ mod tests {
         let node = |&(is_new, must_yield): &(bool, bool)| {
             let situation = Situation { must_yield, ..Situation::default() };
             let first = if is_new { Call::Take } else { Call::Where };
-            (Duration::ZERO, first, Assignment { situation, ..Assignment::new(&provider, is_new) })
+            (Duration::ZERO, first, Assignment { situation, ..Assignment::new(&provider, 1, is_new) })
         };
         let mut nodes: Vec<_> = nodes.iter().map(node).collect();
         while let Some((index, (at, call, assignment))) =
@@ -299,6 +340,46 @@ mod tests {
             Ok(arrived.map_or(Location::Elsewhere, |(_, location)| *location))
         });
         assert_eq!((states, arrivals.len()), (vec![ProviderState::Here], 3));
+    }
+
+    /// Calls the provider for one of `sharers` addresses during an hour. Returns the number of calls, and when it was overdue.
+    fn run_shared(sharers: u32, answer: impl Fn(Call) -> Result<Location, String>) -> (u32, Option<Duration>) {
+        let provider = Provider { interval: SECOND * 60 * sharers.div_ceil(5), ..provider() };
+        let (mut assignment, start) = (Assignment::new(&provider, sharers, true), Instant::now());
+        let (mut at, mut call, mut calls, mut overdue_at) = (Duration::ZERO, Call::Take, 0, None);
+        while at < SECOND * 3600 {
+            if matches!(assignment.report(start + at), ProviderState::Overdue(_)) {
+                overdue_at.get_or_insert(at);
+            }
+            let (next, pause) = match call {
+                Call::Where => assignment.on_where(answer(call), start + at),
+                Call::Take => assignment.on_take(answer(call).map(drop), start + at),
+            };
+            (at, call, calls) = (at + pause + SECOND / 10, next, calls + 1);
+        }
+        (calls, overdue_at)
+    }
+
+    fn read_only(call: Call) -> Result<Location, String> {
+        if call == Call::Take { Err("403".into()) } else { Ok(Location::Elsewhere) }
+    }
+
+    /// Harm: a group stays for ever on a node that its clients cannot reach.
+    #[test]
+    fn an_address_that_does_not_arrive_becomes_overdue() {
+        let overdue_after = |answer: fn(Call) -> _| run_shared(1, answer).1.map(|at| at.as_secs());
+        assert_eq!(overdue_after(|_| Ok(Location::Here)), None);
+        assert!(matches!(overdue_after(|_| Ok(Location::Elsewhere)), Some(60..70)));
+        assert!(matches!(overdue_after(read_only), Some(15..35)));
+    }
+
+    /// Harm: routine queries for many addresses use up the rate limit that a failover needs. A query costs three requests.
+    #[test]
+    fn many_addresses_stay_within_a_shared_rate_limit() {
+        for sharers in [1, 5, 20, 64] {
+            let requests = run_shared(sharers, |_| Ok(Location::Here)).0 * sharers * 3;
+            assert!(requests < 2400, "{sharers}: {requests}");
+        }
     }
 
     /// Harm: retries keep a rate limit exhausted. Hetzner Cloud allows 3,600 requests an hour.

@@ -1,0 +1,49 @@
+//! What the nodes have reported about the providers of `assigned::`, as far as it affects the placement (R-TAKE-19).
+
+use crate::Alive;
+use alloc::format;
+use alloc::string::String;
+use core::net::IpAddr;
+use hearth_cib::Record;
+use hearth_types::NodeName;
+
+const PREFIX: &str = "assigned::";
+
+/// Returns the name of the node attribute for a provider. Its value is one of these words, which may be followed by a colon
+/// and an error:
+///
+/// * on the owner: `here`, `unknown`, `yielded`, `waiting` or `overdue`;
+/// * on a standby: `standby` (its queries fail), `missed` (it was overdue as the owner), or `ready` (a query has succeeded
+///   while the owner is overdue).
+pub fn provider_attribute(ip: IpAddr) -> String {
+    format!("{PREFIX}{ip}")
+}
+
+/// Returns true if any node's attribute for a provider differs between two cluster states.
+pub(crate) fn has_changed(record: &Record, before: &Record) -> bool {
+    let [now, before] = [record, before].map(|it| it.attributes.iter().filter(|(_, name, _)| name.starts_with(PREFIX)));
+    !now.eq(before)
+}
+
+/// Returns the first word of a node's attribute for a provider.
+fn state<'a>(record: &'a Record, node: &NodeName, attribute: &str) -> Option<&'a str> {
+    record.attribute(node, attribute)?.split(':').next()
+}
+
+/// Returns true if `node` owns the address and has been waiting too long for the provider.
+pub fn is_overdue(record: &Record, node: &NodeName, ip: IpAddr) -> bool {
+    state(record, node, &provider_attribute(ip)) == Some("overdue")
+}
+
+/// Returns why another node is a better owner of the address, in words that continue the name of `node`.
+pub(crate) fn drawback(record: &Record, view: &Alive, node: &NodeName, ip: IpAddr) -> Option<String> {
+    let attribute = provider_attribute(ip);
+    let is_overdue = |other: &NodeName| state(record, other, &attribute) == Some("overdue");
+    match state(record, node, &attribute) {
+        Some("overdue" | "missed") => Some(format!("did not get {ip} from the provider")),
+        Some("standby") => Some(format!("gets no response from the provider of {ip}")),
+        // During an outage of the provider, a move would only take the service away from where the address still points.
+        None if view.alive.iter().any(is_overdue) => Some(format!("has not reached the provider of {ip} yet")),
+        _ => None,
+    }
+}
