@@ -12,6 +12,7 @@ mod addresses;
 mod alert;
 mod anycast;
 mod apply;
+mod arp_table;
 mod bench;
 mod beside;
 mod board;

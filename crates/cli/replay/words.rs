@@ -36,7 +36,7 @@ pub(crate) fn input(input: &Input) -> String {
         Input::AlertFinished { id, result: Err(why), .. } => format!("alert {} failed: {why}", id.0),
         Input::WireRound { resources } => format!("the network was probed for {}", list(resources)),
         Input::WireAsked { resource } => format!("the network was probed for {resource}"),
-        Input::WireAnswered { resource, hardware } => format!("{hardware} answered for {resource}"),
+        Input::WireAnswered { resource, hardware, .. } => format!("{hardware} answered for {resource}"),
         Input::WireTrouble { resource, trouble } => format!("cannot probe the network for {resource}: {trouble}"),
         Input::PeerAnswered { node, .. } => format!("an address of {node} answered"),
         Input::Planned { number } => format!("placement {number} is complete"),

@@ -112,12 +112,15 @@ pub enum Input {
         /// The address resource.
         resource: ResourceId,
     },
-    /// Another machine answered for an address.
+    /// Another machine has shown that it is alive and has an address (R-TAKE-18).
     WireAnswered {
         /// The address resource.
         resource: ResourceId,
         /// Its hardware address.
         hardware: String,
+        /// Whether the evidence is an echo reply, and not an ARP reply or a neighbour advertisement.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_echo: bool,
     },
     /// The wire could not be asked.
     WireTrouble {
@@ -130,9 +133,12 @@ pub enum Input {
     PeerAnswered {
         /// The peer.
         node: NodeName,
-        /// The hardware address that answered; none: it was an echo.
+        /// The hardware address that answered; `None` for an echo reply that may have been routed.
         #[serde(default)]
         hardware: Option<String>,
+        /// Whether the evidence is an echo reply, and not an ARP reply or a neighbour advertisement.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_echo: bool,
     },
     /// The kernel's list of addresses changed, and we did not do it.
     AddressChanged {

@@ -1,22 +1,25 @@
 //! Asking the wire who has an address: ARP probes and neighbour solicitations from nobody, every 20 ms (R-TAKE-6), and
 //! ICMP echo where the addresses of a peer are asked. Neighbours are asked as any machine asks.
 
+mod responders;
+
 use super::address::is_a_daemons;
 use super::carrier::Carrier;
 use super::icmp::Pinger;
-use super::link::{Link, Snapshot, contains};
+use super::link::{Address, Link, Snapshot, contains};
 use super::netlink::Netlink;
-use super::packet::{self, ARP, IPV6};
+use super::packet::{self, ARP, IPV4, IPV6};
 use hearth_types::AddressSpec;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::SockProtocol;
+use responders::{Finding, Frame, Responders, Sender, draw_decoys};
 use socket2::Socket;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -26,10 +29,6 @@ use tokio::sync::mpsc;
 
 /// Period of the questions where nobody wants another one.
 const PERIOD: Duration = Duration::from_millis(20);
-/// Unused addresses that are asked too once somebody answers: who answers for all of them answers for everything.
-const DECOYS: usize = 3;
-/// For how many rounds they are asked after an answer.
-const DECOY_ROUNDS: u32 = 10;
 /// What an answer by ICMP gives in place of a hardware address.
 pub const ECHO: &str = "ICMP echo";
 /// Echo requests whose answer still counts.
@@ -49,7 +48,7 @@ pub struct Question<K> {
     /// Whether to ask by ICMP echo as well.
     pub icmp: bool,
     /// Whether an address of this machine asks. Else nobody does, and a machine that gets the address just then takes it
-    /// for a duplicate.
+    /// for a duplicate. The reply to an open question is not tested for being from a table, only for being from a proxy.
     pub is_open: bool,
 }
 
@@ -93,6 +92,14 @@ pub(super) fn speaker(snapshot: &Snapshot, link: &Link, ip: IpAddr) -> Option<Ip
         .map(|own| own.ip)
 }
 
+/// Returns the permanent address of `link` that a machine with the address `ip` is most likely to reach.
+fn source_for(snapshot: &Snapshot, link: &Link, ip: IpAddr) -> Option<IpAddr> {
+    let is_link_local = |ip: IpAddr| matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local());
+    let is_usable = |own: &&Address| own.index == link.index && own.ip.is_ipv4() == ip.is_ipv4() && own.ip != ip;
+    let usable = snapshot.addresses.iter().filter(is_usable).filter(|own| !is_a_daemons(own));
+    usable.min_by_key(|own| (!contains(own, ip), is_link_local(own.ip))).map(|own| own.ip)
+}
+
 /// What came of asking.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AskEvent<K> {
@@ -101,15 +108,16 @@ pub enum AskEvent<K> {
         /// Whose: hundreds are one event.
         keys: Vec<K>,
     },
-    /// Somebody else has the address; at most once per round and hardware address.
+    /// A live machine has the address (R-TAKE-18). Reported at most once per round and hardware address.
     Answered {
         /// Whose.
         key: K,
         /// Hardware address, or [`ECHO`].
         hardware: String,
+        /// Whether the evidence is an echo reply, and not an ARP reply or a neighbour advertisement.
+        is_echo: bool,
     },
-    /// That hardware address also answers for unused addresses (proxy ARP, cloud fabric): its answers are ignored from
-    /// now on. Said once.
+    /// The ARP or ND replies with that hardware address come from a table or a proxy, and do not count. Reported once.
     Proxy {
         /// Whose.
         key: K,
@@ -125,8 +133,14 @@ pub enum AskEvent<K> {
     },
 }
 
+fn format_hardware(hardware: [u8; 6]) -> String {
+    hardware.map(|byte| format!("{byte:02x}")).join(":")
+}
+
 struct Order<K> {
     questions: Option<Vec<Question<K>>>,
+    /// Addresses that must not serve as decoys.
+    in_use: Arc<BTreeSet<IpAddr>>,
     period: Duration,
     stop: bool,
 }
@@ -154,7 +168,8 @@ impl<K: Clone + Ord + Send + 'static> Asker<K> {
         let (wake, woken) = UnixStream::pair()?;
         wake.set_nonblocking(true)?;
         woken.set_nonblocking(true)?;
-        let order = Arc::new(Mutex::new(Order { questions: None, period: PERIOD, stop: false }));
+        let order =
+            Arc::new(Mutex::new(Order { questions: None, in_use: Arc::default(), period: PERIOD, stop: false }));
         let inquiry = Inquiry {
             netlink: Netlink::open(SockProtocol::NetlinkRoute, 0)?,
             sender: packet::sender()?,
@@ -177,6 +192,11 @@ impl<K: Clone + Ord + Send + 'static> Asker<K> {
     /// Asks so often from the next round on.
     pub fn set_period(&self, period: Duration) {
         self.order.lock().unwrap_or_else(PoisonError::into_inner).period = period;
+    }
+
+    /// Names the cluster's virtual IPs. An owner of many would look like a proxy if they were taken for unused addresses.
+    pub fn set_in_use(&self, ips: BTreeSet<IpAddr>) {
+        self.order.lock().unwrap_or_else(PoisonError::into_inner).in_use = Arc::new(ips);
     }
 
     /// The complete set of questions from now on. One that stays keeps what is known of proxies; a new one is asked at
@@ -208,11 +228,9 @@ impl<K> Drop for Asker<K> {
 /// A question with what its answers have shown.
 struct Subject<K> {
     question: Question<K>,
-    decoys: Vec<IpAddr>,
-    decoy_rounds: u32,
-    /// Who answered for the address, and for which decoys too.
-    answered: BTreeMap<[u8; 6], BTreeSet<IpAddr>>,
-    proxies: BTreeSet<[u8; 6]>,
+    responders: Responders,
+    /// The index of the interface and the sender of the latest round.
+    origin: Option<(u32, Sender)>,
     reported: BTreeSet<[u8; 6]>,
 }
 
@@ -239,7 +257,7 @@ impl<K: Clone + Ord> Inquiry<K> {
                 if order.stop {
                     return;
                 }
-                if order.questions.take().is_some_and(|questions| self.replace(questions)) {
+                if order.questions.take().is_some_and(|questions| self.replace(questions, &order.in_use)) {
                     next = Instant::now();
                 }
                 order.period
@@ -269,22 +287,22 @@ impl<K: Clone + Ord> Inquiry<K> {
     }
 
     /// True if there is a new one.
-    fn replace(&mut self, questions: Vec<Question<K>>) -> bool {
+    fn replace(&mut self, questions: Vec<Question<K>>, in_use: &BTreeSet<IpAddr>) -> bool {
         let mut is_new = false;
         let place = |question: &Question<K>| (question.key.clone(), question.ip);
         let old = std::mem::take(&mut self.subjects);
         let mut old: BTreeMap<_, _> = old.into_iter().map(|subject| (place(&subject.question), subject)).collect();
-        let asked: BTreeSet<IpAddr> = questions.iter().map(|question| question.ip).collect();
+        let asked: BTreeSet<IpAddr> = questions.iter().map(|question| question.ip).chain(in_use.clone()).collect();
         for question in questions {
             let known = old.remove(&place(&question)).filter(|subject| subject.question == question);
             is_new |= known.is_none();
-            let subject = known.unwrap_or_else(|| Subject {
-                decoys: self.unused(&question, &asked),
-                question,
-                decoy_rounds: 0,
-                answered: BTreeMap::new(),
-                proxies: BTreeSet::new(),
-                reported: BTreeSet::new(),
+            let subject = known.unwrap_or_else(|| {
+                let mut nonce = [0; 8];
+                // Without randomness the payload still names the responder, and only forgery becomes easier.
+                let _ = self.random.read_exact(&mut nonce);
+                let decoys = draw_decoys(&mut self.random, (question.ip, question.prefix), &asked);
+                let responders = Responders::new(question.ip, decoys, nonce, question.is_open);
+                Subject { question, responders, origin: None, reported: BTreeSet::new() }
             });
             self.subjects.push(subject);
         }
@@ -294,36 +312,6 @@ impl<K: Clone + Ord> Inquiry<K> {
             self.pinger = None;
         }
         is_new
-    }
-
-    /// Random addresses of the same network; none if it is too small to hold addresses that are surely unused.
-    fn unused(&mut self, question: &Question<K>, asked: &BTreeSet<IpAddr>) -> Vec<IpAddr> {
-        const SMALLEST: u8 = 28;
-        let mut found = BTreeSet::new();
-        if question.prefix > if question.ip.is_ipv4() { SMALLEST } else { 120 } {
-            return Vec::new();
-        }
-        for _ in 0..4 * DECOYS {
-            let mut random = [0; 16];
-            if self.random.read_exact(&mut random).is_err() {
-                return Vec::new();
-            }
-            let candidate: IpAddr = match question.ip {
-                IpAddr::V4(ip) => {
-                    let hosts = u32::MAX.checked_shr(question.prefix.into()).unwrap_or(0);
-                    let host = u32::from_ne_bytes([random[0], random[1], random[2], random[3]]) % (hosts - 1) + 1;
-                    Ipv4Addr::from_bits(ip.to_bits() & !hosts | host).into()
-                }
-                IpAddr::V6(ip) => {
-                    let hosts = u128::MAX.checked_shr(question.prefix.into()).unwrap_or(0);
-                    Ipv6Addr::from_bits(ip.to_bits() & !hosts | u128::from_ne_bytes(random) & hosts).into()
-                }
-            };
-            if !asked.contains(&candidate) {
-                found.insert(candidate);
-            }
-        }
-        found.into_iter().take(DECOYS).collect()
     }
 
     fn round(&mut self) {
@@ -339,6 +327,7 @@ impl<K: Clone + Ord> Inquiry<K> {
             let asked = self.ask(&question, at, &snapshot, &mut used);
             let pinged = if question.icmp { self.ping(question.ip) } else { Ok(false) };
             match (asked, pinged) {
+                _ if self.subjects[at].responders.is_undecided() => {}
                 (Ok(true), _) | (_, Ok(true)) => keys.push(question.key),
                 (Err(trouble), _) | (_, Err(trouble)) => self.say(AskEvent::Trouble { key: question.key, trouble }),
                 (Ok(false), Ok(false)) => {}
@@ -368,28 +357,28 @@ impl<K: Clone + Ord> Inquiry<K> {
         let hardware = link.mac().ok_or_else(|| {
             format!("{name} is not Ethernet, so it cannot be probed for {ip} (`wire_check no` skips the probe)")
         })?;
-        let nobody = if ip.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-        let sender = if question.is_open { speaker(snapshot, link, ip) } else { Some(nobody) };
-        let sender = sender.ok_or_else(|| format!("{name} has no address of its own from which to probe for {ip}"))?;
-        let place = (link.index, if ip.is_ipv4() { ARP } else { IPV6 });
-        let failed = |error: io::Error| format!("cannot probe for {ip} on {name}: {error}");
-        if let Entry::Vacant(free) = self.listeners.entry(place) {
-            free.insert(packet::answer_listener(place).map_err(failed)?);
+        let source = if question.is_open { speaker(snapshot, link, ip) } else { source_for(snapshot, link, ip) };
+        if question.is_open && source.is_none() {
+            return Err(format!("{name} has no address of its own from which to probe for {ip}"));
         }
-        used.insert(place);
-        let mut targets = vec![ip];
-        let subject = &mut self.subjects[at];
-        if subject.decoy_rounds > 0 {
-            subject.decoy_rounds -= 1;
-            targets.extend(&subject.decoys);
-        }
-        for target in targets {
-            // All are of one family, as are the decoys.
-            if let Some((protocol, frame)) = packet::question(hardware, sender, target) {
-                self.sender.send_to(&frame, &packet::exit(place.0, protocol)).map_err(failed)?;
-            }
-        }
+        let protocols: &[u16] = if ip.is_ipv4() { &[ARP, IPV4] } else { &[IPV6] };
+        used.extend(protocols.iter().map(|protocol| (link.index, *protocol)));
+        let sender = Sender { hardware, ip: source };
+        self.subjects[at].origin = Some((link.index, sender));
+        let frames = self.subjects[at].responders.next_round(sender);
+        self.send(link.index, frames).map_err(|error| format!("cannot probe for {ip} on {name}: {error}"))?;
         Ok(true)
+    }
+
+    /// Sends frames on an interface, and listens there for their replies.
+    fn send(&mut self, index: u32, frames: Vec<Frame>) -> io::Result<()> {
+        for (protocol, frame) in frames {
+            if let Entry::Vacant(free) = self.listeners.entry((index, protocol)) {
+                free.insert(packet::answer_listener((index, protocol))?);
+            }
+            self.sender.send_to(&frame, &packet::exit(index, protocol))?;
+        }
+        Ok(())
     }
 
     fn ping(&mut self, ip: IpAddr) -> Result<bool, String> {
@@ -412,10 +401,7 @@ impl<K: Clone + Ord> Inquiry<K> {
             let mut frame = [0; 1514];
             loop {
                 match (&*socket).read(&mut frame) {
-                    Ok(length) => {
-                        let parse = if *protocol == ARP { packet::arp_reply } else { packet::advertised };
-                        answers.extend(parse(&frame[..length]).map(|(ip, hardware)| (*index, ip, hardware)));
-                    }
+                    Ok(length) => answers.push((*index, *protocol, frame[..length].to_vec())),
                     Err(error) if error.raw_os_error() == Some(Errno::EINTR as i32) => {}
                     // The next round reports an interface that is down.
                     Err(error) if matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::ENETDOWN)) => break,
@@ -429,9 +415,16 @@ impl<K: Clone + Ord> Inquiry<K> {
         if let Some(trouble) = failure {
             self.report_failure(&trouble);
         }
-        for (_, ip, hardware) in answers {
-            if !self.own.contains(&hardware) {
-                self.answer(ip, hardware);
+        for (index, protocol, frame) in answers {
+            if let Some(reply) = packet::neighbour_reply(protocol, &frame).filter(|it| !self.own.contains(&it.hardware))
+            {
+                self.on_reply(index, &reply);
+            } else if let Some((from, payload)) = packet::echo_reply(protocol, &frame) {
+                for at in 0..self.subjects.len() {
+                    if let Some(hardware) = self.subjects[at].responders.on_echo(from, payload) {
+                        self.report_alive(at, hardware, true);
+                    }
+                }
             }
         }
         let echoes = self.pinger.as_ref().map(Pinger::receive).unwrap_or_default();
@@ -439,39 +432,35 @@ impl<K: Clone + Ord> Inquiry<K> {
             let asked = self.subjects.iter().filter(|subject| subject.question.icmp && subject.question.ip == echo.0);
             for subject in asked {
                 let key = subject.question.key.clone();
-                self.say(AskEvent::Answered { key, hardware: ECHO.into() });
+                self.say(AskEvent::Answered { key, hardware: ECHO.into(), is_echo: true });
             }
         }
     }
 
-    fn answer(&mut self, ip: IpAddr, hardware: [u8; 6]) {
-        let mut news = Vec::new();
-        let name = hardware.map(|byte| format!("{byte:02x}")).join(":");
-        for subject in &mut self.subjects {
-            let key = &subject.question.key;
-            if subject.proxies.contains(&hardware) {
-                continue;
-            }
-            if subject.question.ip == ip {
-                if let Entry::Vacant(free) = subject.answered.entry(hardware) {
-                    free.insert(BTreeSet::new());
-                    subject.decoy_rounds = DECOY_ROUNDS;
+    fn on_reply(&mut self, index: u32, reply: &packet::NeighbourReply) {
+        for at in 0..self.subjects.len() {
+            let subject = &mut self.subjects[at];
+            let Some((_, sender)) = subject.origin.filter(|(origin, _)| *origin == index) else { continue };
+            match subject.responders.on_reply(reply) {
+                Some(Finding::Alive) => self.report_alive(at, reply.hardware, false),
+                Some(Finding::Table) => {
+                    let key = subject.question.key.clone();
+                    self.say(AskEvent::Proxy { key, hardware: format_hardware(reply.hardware) });
                 }
-                if subject.reported.insert(hardware) {
-                    news.push(AskEvent::Answered { key: key.clone(), hardware: name.clone() });
+                Some(Finding::Discovered) => {
+                    let frames = subject.responders.tests(sender, reply.hardware);
+                    // The next round repeats the tests, and reports an error.
+                    let _ = self.send(index, frames);
                 }
-            } else if subject.decoys.contains(&ip)
-                && let Some(decoys) = subject.answered.get_mut(&hardware)
-            {
-                decoys.insert(ip);
-                if decoys.len() == subject.decoys.len() {
-                    subject.proxies.insert(hardware);
-                    news.push(AskEvent::Proxy { key: key.clone(), hardware: name.clone() });
-                }
+                None => {}
             }
         }
-        for event in news {
-            self.say(event);
+    }
+
+    fn report_alive(&mut self, at: usize, hardware: [u8; 6], is_echo: bool) {
+        if self.subjects[at].reported.insert(hardware) {
+            let key = self.subjects[at].question.key.clone();
+            self.say(AskEvent::Answered { key, hardware: format_hardware(hardware), is_echo });
         }
     }
 

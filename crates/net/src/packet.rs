@@ -13,6 +13,7 @@ pub const LOOPBACK: u32 = 1;
 pub const BROADCAST: [u8; 6] = [0xff; 6];
 pub const ARP_REQUEST: u8 = 1;
 pub const ARP_REPLY: u8 = 2;
+const ECHO_REPLY_V6: u8 = 129;
 const SOLICITATION: u8 = 135;
 const ADVERTISEMENT: u8 = 136;
 
@@ -71,6 +72,69 @@ pub fn arp_reply(frame: &[u8]) -> Option<(IpAddr, [u8; 6])> {
     }
     let hardware: [u8; 6] = packet[8..14].try_into().ok()?;
     Some((Ipv4Addr::new(packet[14], packet[15], packet[16], packet[17]).into(), hardware))
+}
+
+/// An ARP reply or a neighbour advertisement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NeighbourReply {
+    /// The address that it resolves.
+    pub ip: IpAddr,
+    /// The hardware address of its sender.
+    pub hardware: [u8; 6],
+    /// The sender address of the request. `None` for the reply to a duplicate address probe, and for an announcement.
+    pub requester: Option<IpAddr>,
+    /// Whether it lacks the Override flag, as the advertisements of a proxy do (RFC 4861, section 7.2.8).
+    pub is_proxied: bool,
+}
+
+/// Parses a frame of that protocol as an ARP reply or a neighbour advertisement.
+pub fn neighbour_reply(protocol: u16, frame: &[u8]) -> Option<NeighbourReply> {
+    let ((ip, hardware), to, is_proxied) = match protocol {
+        ARP => (arp_reply(frame)?, IpAddr::from(<[u8; 4]>::try_from(&frame[38..42]).ok()?), false),
+        IPV6 => (advertised(frame)?, <[u8; 16]>::try_from(&frame[38..54]).ok()?.into(), frame[58] & 0x20 == 0),
+        _ => return None,
+    };
+    let requester = Some(to).filter(|to| !to.is_unspecified() && !to.is_multicast() && *to != ip);
+    Some(NeighbourReply { ip, hardware, requester, is_proxied })
+}
+
+/// Returns an ICMP echo request and its protocol. Each end is a hardware address and an IP address. `None` if the families
+/// differ.
+pub fn echo_request(from: ([u8; 6], IpAddr), to: ([u8; 6], IpAddr), payload: &[u8]) -> Option<(u16, Vec<u8>)> {
+    let message = |kind: u8| [&[kind, 0, 0, 0, b'H', b'A', 0, 1], payload].concat();
+    match (from.1, to.1) {
+        (IpAddr::V4(source), IpAddr::V4(target)) => {
+            let mut body = message(8);
+            let sum = checksum(&body);
+            body[2..4].copy_from_slice(&sum.to_be_bytes());
+            let mut header = vec![0x45, 0, 0, 20 + body.len() as u8, 0, 0, 0x40, 0, 64, libc::IPPROTO_ICMP as u8, 0, 0];
+            header.extend(source.octets().into_iter().chain(target.octets()));
+            let sum = checksum(&header);
+            header[10..12].copy_from_slice(&sum.to_be_bytes());
+            Some((IPV4, [ethernet(to.0, from.0, IPV4), header, body].concat()))
+        }
+        (IpAddr::V6(source), IpAddr::V6(target)) => {
+            let mut frame = icmp6(from.0, source, target, message(128));
+            frame[..6].copy_from_slice(&to.0);
+            Some((IPV6, frame))
+        }
+        _ => None,
+    }
+}
+
+/// Returns the sender and the payload of an ICMP echo reply.
+pub fn echo_reply(protocol: u16, frame: &[u8]) -> Option<(IpAddr, &[u8])> {
+    let (source, body, kind): (IpAddr, _, _) = match protocol {
+        IPV4 if *frame.get(23)? == libc::IPPROTO_ICMP as u8 => {
+            let body = frame.get(14 + usize::from(frame[14] & 0x0f) * 4..)?;
+            (<[u8; 4]>::try_from(frame.get(26..30)?).ok()?.into(), body, 0)
+        }
+        IPV6 if *frame.get(20)? == libc::IPPROTO_ICMPV6 as u8 => {
+            (<[u8; 16]>::try_from(frame.get(22..38)?).ok()?.into(), frame.get(54..)?, ECHO_REPLY_V6)
+        }
+        _ => return None,
+    };
+    (*body.first()? == kind).then_some((source, body.get(8..)?))
 }
 
 /// A neighbour solicitation. From nobody, as duplicate address detection sends it, all learn nothing.
@@ -156,22 +220,27 @@ pub fn arp_tick(number: u32) -> Vec<u8> {
     frame
 }
 
-/// A socket for answers. Of IPv6 only neighbour advertisements are let through, so that a busy interface costs nothing.
+/// Returns a socket for replies. Of IP it receives only echo replies and neighbour advertisements, so that a busy interface
+/// costs little.
 pub(crate) fn answer_listener((index, protocol): (u32, u16)) -> io::Result<Socket> {
+    const LOAD_BYTE: u16 = 0x30;
+    const JUMP_EQUAL: u16 = 0x15;
+    const RETURN: u16 = 0x06;
     let socket = listener(index, protocol)?;
-    if protocol == IPV6 {
-        const LOAD_BYTE: u16 = 0x30;
-        const JUMP_EQUAL: u16 = 0x15;
-        const RETURN: u16 = 0x06;
-        socket.attach_filter(&[
-            SockFilter::new(LOAD_BYTE, 0, 0, 20),
-            SockFilter::new(JUMP_EQUAL, 0, 3, libc::IPPROTO_ICMPV6 as u32),
-            SockFilter::new(LOAD_BYTE, 0, 0, 54),
-            SockFilter::new(JUMP_EQUAL, 0, 1, 136),
-            SockFilter::new(RETURN, 0, 0, 0xffff),
-            SockFilter::new(RETURN, 0, 0, 0),
-        ])?;
-    }
+    let (protocol_at, icmp, type_at, types) = match protocol {
+        IPV4 => (23, libc::IPPROTO_ICMP, 34, [0, 0]),
+        IPV6 => (20, libc::IPPROTO_ICMPV6, 54, [ADVERTISEMENT, ECHO_REPLY_V6]),
+        _ => return Ok(socket),
+    };
+    socket.attach_filter(&[
+        SockFilter::new(LOAD_BYTE, 0, 0, protocol_at),
+        SockFilter::new(JUMP_EQUAL, 0, 4, icmp as u32),
+        SockFilter::new(LOAD_BYTE, 0, 0, type_at),
+        SockFilter::new(JUMP_EQUAL, 1, 0, types[0].into()),
+        SockFilter::new(JUMP_EQUAL, 0, 1, types[1].into()),
+        SockFilter::new(RETURN, 0, 0, 0xffff),
+        SockFilter::new(RETURN, 0, 0, 0),
+    ])?;
     Ok(socket)
 }
 
@@ -193,6 +262,21 @@ mod tests {
         for length in 0..42 {
             assert_eq!(arp_reply(&reply[..length]), None);
             assert_eq!(advertised(&advert[..length]), None);
+        }
+    }
+
+    #[test]
+    fn truncated_replies_are_not_parsed() {
+        for (source, target, at, kind) in [("10.0.0.1", "10.0.0.2", 34, 0), ("fd00::1", "fd00::2", 54, ECHO_REPLY_V6)] {
+            let (source, target) = (source.parse().unwrap(), target.parse().unwrap());
+            let (protocol, mut frame) = echo_request(([2; 6], source), ([4; 6], target), b"nonce").unwrap();
+            assert_eq!(echo_reply(protocol, &frame), None, "a request");
+            frame[at] = kind;
+            assert_eq!(echo_reply(protocol, &frame), Some((source, &b"nonce"[..])));
+            for length in 0..at + 8 {
+                assert_eq!(echo_reply(protocol, &frame[..length]), None);
+                assert_eq!(neighbour_reply(protocol, &frame[..length]), None);
+            }
         }
     }
 

@@ -90,7 +90,7 @@ impl Network {
     }
 
     /// Adopts those of the addresses that this node has permanently. The others stay foreign.
-    pub(crate) fn adopt(&self, resources: &[ResourceSpec], media: &[Medium]) {
+    pub(crate) fn adopt(&mut self, resources: &[ResourceSpec], media: &[Medium]) {
         let snapshot = match Snapshot::read() {
             Ok(snapshot) => snapshot,
             Err(error) => return tracing::warn!("cannot adopt addresses, because they cannot be listed: {error}"),
@@ -111,6 +111,7 @@ impl Network {
                 tracing::warn!("{} is not adopted: {reason}", address.ip);
             }
         }
+        self.changed = true;
     }
 
     /// The complete set of addresses; says for each where it would be served.
@@ -121,6 +122,7 @@ impl Network {
         };
         self.addresses = resources.iter().filter_map(address).collect();
         self.homes.retain(|id, _| self.addresses.contains_key(id));
+        self.asker.set_in_use(self.addresses.values().map(|address| address.ip).collect());
         self.look_for_homes();
         // `ask` may have named these addresses before they were known here.
         if !self.asked.is_empty() {
@@ -302,18 +304,24 @@ fn answered(post: &Post, answer: AskEvent<Subject>) {
                 post.input(Input::WireRound { resources });
             }
         }
-        AskEvent::Answered { key: Subject::Resource(resource), hardware } => {
-            post.input(Input::WireAnswered { resource, hardware });
+        AskEvent::Answered { key: Subject::Resource(resource), hardware, is_echo } => {
+            post.input(Input::WireAnswered { resource, hardware, is_echo });
         }
         AskEvent::Trouble { key: Subject::Resource(resource), trouble } => {
             post.input(Input::WireTrouble { resource, trouble });
         }
-        AskEvent::Answered { key: Subject::Peer(node, _), hardware } => {
+        AskEvent::Answered { key: Subject::Peer(node, _), hardware, is_echo } => {
             let hardware = Some(hardware).filter(|hardware| hardware != hearth_net::ECHO);
-            post.input(Input::PeerAnswered { node, hardware });
+            post.input(Input::PeerAnswered { node, hardware, is_echo });
         }
-        AskEvent::Proxy { hardware, .. } => {
-            tracing::warn!("{hardware} answers for unused addresses (proxy ARP); its answers are ignored");
+        AskEvent::Proxy { key, hardware } => {
+            let subject = match key {
+                Subject::Resource(resource) => resource.to_string(),
+                Subject::Peer(_, ip) => ip.to_string(),
+            };
+            tracing::warn!(
+                "ignoring the ARP or ND replies of {hardware} for {subject}: they come from a table or a proxy (proxy ARP)"
+            );
         }
         AskEvent::Trouble { key: Subject::Peer(..), .. } => {}
     }

@@ -340,7 +340,7 @@ impl World {
                 let answers = self.site.machines[other].answers_until(&resource) > self.site.now;
                 if wire && answers && !self.is_lost(0) {
                     let hardware = hardware_of(other);
-                    self.feed(node, Input::WireAnswered { resource: resource.clone(), hardware });
+                    self.feed(node, Input::WireAnswered { resource: resource.clone(), hardware, is_echo: false });
                 }
             }
         }
@@ -349,7 +349,7 @@ impl World {
             if (0..self.site.layout.links.len()).any(both) && !self.is_lost(0) {
                 let name = self.site.layout.names[peer].clone();
                 let hardware = self.site.passes(node, peer, 0).then(|| hardware_of(peer));
-                self.feed(node, Input::PeerAnswered { node: name, hardware });
+                self.feed(node, Input::PeerAnswered { node: name, is_echo: hardware.is_none(), hardware });
             }
         }
     }

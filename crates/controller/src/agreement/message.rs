@@ -76,6 +76,14 @@ pub(crate) enum PeerMessage {
         /// Whether the sender has stopped all its resources.
         is_idle: bool,
     },
+    /// An operator has confirmed that a node is off, which overrules the replies to address probes (R-TAKE-18). An older daemon
+    /// drops this message.
+    ConfirmedOff {
+        /// The node.
+        node: NodeName,
+        /// The user who gave the command.
+        by: String,
+    },
 }
 
 /// Something that all copies of a resource hear (`notify`).
@@ -127,6 +135,7 @@ impl PeerMessage {
             PeerMessage::Private(_)
             | PeerMessage::ForeignAddresses(_)
             | PeerMessage::Adopting(_)
+            | PeerMessage::ConfirmedOff { .. }
             | PeerMessage::LeaseBounds(_) => false,
             PeerMessage::Relay { message, .. } => message.is_repeated(),
             PeerMessage::Ledger(message) => message.is_repeated(),

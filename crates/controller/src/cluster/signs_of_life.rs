@@ -77,13 +77,17 @@ impl Cluster {
             return None;
         }
         let port = self.port();
+        let evidence =
+            self.connectivity.wire.serving_evidence.as_ref().map(|it| format!(" ({it})")).unwrap_or_default();
         let answers = match self.heard_at(peer) {
             Some(_) => {
-                format!("{peer} still answers for its addresses and its heartbeats do not arrive: port {port} is")
+                format!(
+                    "{peer} still answers for its addresses{evidence} and its heartbeats do not arrive: port {port} is"
+                )
             }
             None => format!(
-                "a machine answers for a virtual IP, and no heartbeats arrive from {peer}: if that machine is {peer}, port \
-                 {port} is"
+                "a machine answers for a virtual IP{evidence}, and no heartbeats arrive from {peer}: if that machine is \
+                 {peer}, port {port} is"
             ),
         };
         Some(IndirectSign {

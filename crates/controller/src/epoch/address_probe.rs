@@ -2,9 +2,11 @@
 
 use crate::cluster::Cluster;
 use crate::cluster::address_names::names;
+use crate::cluster::connectivity::describe_reply;
 use crate::cluster::quorum::Protocol;
 use crate::effects::Effects;
 use crate::epoch::EpochState;
+use crate::epoch::blocking::remedy;
 use crate::epoch::proofs::holder_is_late;
 use crate::later::is_large;
 use crate::lease::Lease;
@@ -20,14 +22,22 @@ use std::time::Duration;
 
 /// How often the wire must have been asked before its silence counts (R-TAKE-6).
 const ASKS_MIN: u32 = 3;
+/// A reply of this age is still taken for the one that the operator has seen in the status.
+const RECENT: Duration = Duration::from_secs(1);
+/// The most hardware addresses that are remembered for one address. The driver tests no more at a time.
+const RESPONDERS_MAX: usize = 8;
 
 /// What the wire said about one address.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Ask {
     count: u32,
     first_at: Timestamp,
     last_at: Timestamp,
+    /// The time from which the latest reply counts, and the description of the replies since the last silence.
     answered: Option<(Timestamp, String)>,
+    /// The hardware addresses that have replied since the last silence.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    responders: BTreeSet<String>,
     trouble: Option<String>,
     /// People know that it is answered for.
     #[serde(default)]
@@ -38,6 +48,17 @@ impl Ask {
     /// When its last answer is too old to count.
     pub(super) fn forgets_at(&self, silence: Duration) -> Option<Timestamp> {
         self.answered.as_ref().map(|(at, _)| *at + silence)
+    }
+
+    /// Returns the description of the replies, unless the latest is too old to count.
+    pub(super) fn evidence(&self, now: Timestamp, silence: Duration) -> Option<&str> {
+        self.answered.as_ref().filter(|(at, _)| now.since(*at) < silence).map(|(_, evidence)| evidence.as_str())
+    }
+
+    /// Forgets the replies, and returns their senders.
+    pub(super) fn take_responders(&mut self) -> BTreeSet<String> {
+        let is_current = self.answered.take().is_some_and(|(at, _)| self.last_at.since(at) < RECENT);
+        Some(std::mem::take(&mut self.responders)).filter(|_| is_current).unwrap_or_default()
     }
 }
 
@@ -78,6 +99,7 @@ impl EpochState {
         fx: &mut Effects,
         now: Timestamp,
     ) {
+        self.overruled.retain(|node, _| !cluster.members().is_alive(node));
         // What the disk holds up is judged again when that is back.
         let decided = cluster.ledger().is_sole() && lease.confirmed() && !cluster.is_held_up();
         let late = peer_is_late(cluster, now) && !decided;
@@ -115,13 +137,23 @@ impl EpochState {
         fx: &mut Effects,
         now: Timestamp,
         resource: ResourceId,
-        hardware: String,
+        (hardware, is_echo): (String, bool),
     ) {
         let claimed = |peer: &PeerView| peer.last_heartbeat.as_ref().is_some_and(|it| names(&it.gated, &resource));
         let gated = cluster.members().peers().any(|(_, peer)| claimed(peer));
         // Three in a row are lost by chance, nine are not, and nothing else shows that the kernel of a frozen machine has it.
         let counts_from = if gated { now } else { now + cluster.silence() * 2 };
-        self.answered(counts_from, &resource, &hardware);
+        if let Some(ask) = self.asks.get_mut(&resource) {
+            // The first description stays, so that the status does not alternate between two kinds of reply.
+            let evidence = ask.evidence(now, cluster.silence()).map(str::to_owned).unwrap_or_else(|| {
+                ask.responders.clear();
+                describe_reply(Some(&hardware), is_echo)
+            });
+            ask.answered = Some((counts_from, evidence));
+            if ask.responders.len() < RESPONDERS_MAX {
+                ask.responders.insert(hardware.clone());
+            }
+        }
         if !cluster.ledger().has_no_epoch() {
             self.tell_answer(cluster, fx, now, &resource, &hardware);
         }
@@ -163,17 +195,11 @@ impl EpochState {
             // It comes late: nobody wants to know any more.
             return;
         }
-        let new = Ask { count: 0, first_at: now, last_at: now, answered: None, trouble: None, told: false };
+        let new = Ask { first_at: now, last_at: now, ..Ask::default() };
         let ask = self.asks.entry(resource.clone()).or_insert(new);
         ask.count = ask.count.saturating_add(1);
         ask.last_at = now;
         ask.trouble = None;
-    }
-
-    fn answered(&mut self, now: Timestamp, resource: &ResourceId, hardware: &str) {
-        if let Some(ask) = self.asks.get_mut(resource) {
-            ask.answered = Some((now, hardware.to_owned()));
-        }
     }
 
     pub(crate) fn trouble(&mut self, resource: &ResourceId, trouble: String) {
@@ -195,13 +221,9 @@ impl EpochState {
         silence: Duration,
     ) -> (bool, Option<String>) {
         let Some(ask) = self.asks.get(resource) else { return (false, None) };
-        let silent = ask.answered.as_ref().is_none_or(|(at, _)| now.since(*at) >= silence);
+        let evidence = ask.evidence(now, silence);
         let long_enough = ask.count >= ASKS_MIN && ask.last_at.since(ask.first_at) >= silence * 2 / 3;
-        let answered_by = match (&ask.answered, &ask.trouble) {
-            (Some((_, hardware)), _) if !silent => Some(hardware.clone()),
-            (_, trouble) => trouble.clone(),
-        };
-        (silent && long_enough, answered_by)
+        (evidence.is_none() && long_enough, evidence.map(str::to_owned).or_else(|| ask.trouble.clone()))
     }
 
     /// The wire is asked: behind a pause all that is known of its silence begins anew (R-TAKE-6).
@@ -227,6 +249,8 @@ impl EpochState {
             return None;
         }
         let (silent, answered_by) = self.wire_is_clear(now, resource, cluster.silence());
+        let has_reply = self.asks.get(resource).is_some_and(|ask| ask.evidence(now, cluster.silence()).is_some());
+        let answered_by = answered_by.map(|text| if has_reply { format!("{text}; {}", remedy(cluster)) } else { text });
         let clear = silent && doubted.is_none() && cluster.connectivity().wire.is_asked(now, cluster.silence());
         let mut found = (clear, answered_by.or_else(|| doubted.cloned()));
         // Looked for last: with hundreds of addresses every input would look for each among all.

@@ -3,7 +3,7 @@
 //! | question | file |
 //! | --- | --- |
 //! | **may this node take over, or resume alone?** | `evidence`, `takeover`; the explanation in `waiting` |
-//! | does another machine use an address that is to be taken? | `address_probe` |
+//! | does another machine use an address that is to be taken? | `address_probe`; the explanation and the override in `blocking` |
 //! | has a lost node of three or more stopped? | `proofs` |
 //! | how does it come into an epoch? | `join`, `refused`, `voters` |
 //! | two epochs meet: who gives way? | `split_brain`; of three and more `lost_epoch` |
@@ -11,6 +11,7 @@
 //! | its disk fails: may the other one have everything? | `give_way` |
 
 mod address_probe;
+mod blocking;
 pub(crate) mod evidence;
 pub(crate) mod give_way;
 mod join;
@@ -89,6 +90,9 @@ pub(crate) struct EpochState {
     asked_wire: BTreeSet<ResourceId>,
     /// Peers that it asks whether they are there.
     probed_peers: BTreeSet<NodeName>,
+    /// For each node that an operator has confirmed as off, the hardware addresses whose replies for a virtual IP are ignored.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    overruled: BTreeMap<NodeName, BTreeMap<ResourceId, BTreeSet<String>>>,
 }
 
 /// Read access for the other parts.
@@ -136,6 +140,7 @@ impl EpochState {
     pub(crate) fn forget_peer(&mut self, node: &NodeName) {
         self.peer_restarted(node);
         self.peer_answered.remove(node);
+        self.overruled.remove(node);
         self.handed.remove(node);
         self.forgotten.heard_of.remove(node);
         self.forgotten.strangers.remove(node);

@@ -70,10 +70,15 @@ impl Waiting {
             WaitReason::PingsUnstable => {
                 format!("{peer} is unreachable, and the ping nodes have only just begun to answer")
             }
-            WaitReason::HostAnswers => format!(
-                "{peer} is not sending heartbeats, but one of its addresses still answers: start hearthd there, or switch \
-                 that machine off"
-            ),
+            WaitReason::HostAnswers => {
+                let lease = cluster.config().cluster.timing.lease();
+                let evidence = cluster.connectivity().wire.host_evidence(now, peer, lease);
+                return Some(Waiting::with_remedy(format!(
+                    "{peer} is not sending heartbeats, but one of its addresses still answers{}: start hearthd there, or \
+                     switch that machine off; if it is off, run `hearth node confirm-off {peer}`",
+                    evidence.map(|it| format!(" ({it})")).unwrap_or_default()
+                )));
+            }
             WaitReason::ProbingHost => format!("this node is still checking whether the addresses of {peer} answer"),
             WaitReason::NoLock => format!("{peer} is unreachable, and {}", lease.claimed_since(cluster, now).err()?),
             WaitReason::LeaseNotExpired => {

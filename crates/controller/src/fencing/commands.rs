@@ -10,7 +10,7 @@ use crate::requests::{Goal, Requests, Wish};
 use hearth_cib::{CLEAN_WHEN_OFF_FROM, FENCED_FROM, MemberState, NodeRecord, Record};
 use hearth_control::Reply;
 use hearth_membership::Liveness;
-use hearth_types::{Admission, NodeName, Timestamp};
+use hearth_types::{Admission, NodeName, ResourceId, Timestamp};
 use std::collections::BTreeSet;
 
 /// Another machine of ha.cf; else why not.
@@ -178,14 +178,16 @@ impl Fencing {
 }
 
 /// The other node of that name, if it has been silent for long enough to count as lost; else the answer to the person.
+/// With `overrules_signs`, only heartbeats count, and other signs of life do not (R-MEM-6).
 pub(crate) fn other_that_is_silent(
     lease: &Lease,
     cluster: &Cluster,
     now: Timestamp,
     name: &str,
+    overrules_signs: bool,
 ) -> Result<NodeName, Reply> {
-    let node = other(cluster, name)?;
-    let (members, lost_at) = (cluster.members(), cluster.members().lost_at(&node));
+    let (node, members) = (other(cluster, name)?, cluster.members());
+    let lost_at = if overrules_signs { members.silent_until(&node) } else { members.lost_at(&node) };
     let is_unheard = members.peer(&node).is_some_and(|peer| peer.liveness == Liveness::NeverSeen);
     if is_unheard && now < members.silent_until(&node) {
         let reason = format!("{node} has sent no heartbeat since this node started, and may still be booting");
@@ -261,6 +263,7 @@ impl Fencing {
     }
 
     /// `hearth node confirm-off`: takes a person's word that a machine is off. None: the record must be told, too.
+    /// `overruled` lists the virtual IPs whose probe replies the command has overruled.
     pub(crate) fn take_word(
         &mut self,
         cluster: &Cluster,
@@ -268,7 +271,7 @@ impl Fencing {
         fx: &mut Effects,
         now: Timestamp,
         (token, node): (u64, &NodeName),
-        by: &str,
+        (by, overruled): (&str, &[ResourceId]),
     ) -> Option<Result<(), Reply>> {
         if self.is_unseen(cluster, node) || self.lives_unread(cluster).any(|(name, _)| name == *node) {
             return Some(Err(self.confirm_unseen(cluster, fx, now, node.clone(), by)));
@@ -276,7 +279,11 @@ impl Fencing {
         let held = cluster.record().is_some_and(|record| record.active_on(node).next().is_some());
         let decides = cluster.is_many() || (cluster.ledger().is_sole() && lease.confirmed());
         if !held && decides {
-            let text = format!("Nothing is waiting for {node}: no resources were running there.");
+            let addresses = Vec::from_iter(overruled.iter().map(ResourceId::as_str)).join(", ");
+            let text = match overruled {
+                [] => format!("Nothing is waiting for {node}: no resources were running there."),
+                _ => format!("{node} is confirmed off; the replies for {addresses} no longer prevent a start."),
+            };
             return Some(Err(Reply::Done { text, took_ms: 0, notes: Vec::new() }));
         }
         if cluster.is_many() {

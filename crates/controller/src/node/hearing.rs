@@ -2,6 +2,7 @@
 
 use crate::agreement::channels::is_unheard;
 use crate::agreement::message::PeerMessage;
+use crate::cluster::connectivity::describe_reply;
 use crate::cluster::heartbeat::says_the_same;
 use crate::lease::Participation;
 use crate::lease::disk_claim::remember_watchdog;
@@ -199,6 +200,9 @@ impl Node {
                     self.agreement.share_lease_bounds(&self.cluster);
                 }
             }
+            PeerMessage::ConfirmedOff { node, by } => {
+                self.epoch.overrule_replies(&self.cluster, &mut self.fx, now, &node, &by);
+            }
             PeerMessage::Notice(notice) => self.resources.notices_mut().take_notice(now, from, *notice),
             PeerMessage::NoticeHeard { run, number, known } => {
                 self.resources.notices_mut().take_answer(&self.cluster, from, (run, number), known);
@@ -252,9 +256,24 @@ impl Node {
         self.fx.beat_now = true;
     }
 
+    /// Handles a reply from one of the peer's own addresses.
+    pub(super) fn on_host_reply(&mut self, now: Timestamp, node: &NodeName, hardware: Option<String>, is_echo: bool) {
+        let lease = self.cluster.config().cluster.timing.lease();
+        self.cluster.connectivity_mut().wire.peer_answered(now, node, (hardware, is_echo), lease);
+        self.epoch.peer_answered(now, node);
+    }
+
+    /// Handles another machine's reply for a virtual IP, unless an operator has overruled it.
+    pub(super) fn on_address_reply(&mut self, now: Timestamp, resource: ResourceId, hardware: String, is_echo: bool) {
+        if !self.epoch.is_overruled(&resource, &hardware) {
+            self.heed_answer(now, &resource, &hardware, is_echo);
+            self.epoch.take_wire_answer(&self.cluster, &mut self.fx, now, resource, (hardware, is_echo));
+        }
+    }
+
     /// Another machine answers for an address. If it was taken here a moment ago, because nobody did, it goes: who has it was
     /// not asked (R-TAKE-6). An answer that may come from the peer is a sign of life (R-MEM-6).
-    pub(super) fn heed_answer(&mut self, now: Timestamp, resource: &ResourceId, hardware: &str) {
+    fn heed_answer(&mut self, now: Timestamp, resource: &ResourceId, hardware: &str, is_echo: bool) {
         if self.cluster.connectivity().wire.has_just_taken(now, resource)
             && self.lease.held_addresses(&self.resources).contains(resource)
         {
@@ -272,6 +291,9 @@ impl Node {
         let may_be_peer =
             !self.lease.confirmed() || (self.cluster.connectivity().wire.is_of(&peer, hardware) && is_flagged());
         if may_be_peer && self.fencing.fencing_confirmation(&self.cluster, &peer).is_none() {
+            if !self.cluster.members().is_serving(&peer, now) {
+                self.cluster.connectivity_mut().wire.serving_evidence = Some(describe_reply(Some(hardware), is_echo));
+            }
             // Its gate lets only a daemon that runs answer for longer than a lease.
             let silence = self.cluster.silence();
             self.cluster.members_mut().serves(now, &peer, silence);

@@ -178,15 +178,11 @@ impl Node {
             Input::FenceTimeouts(advised) => self.cluster.set_advised_timeouts(advised),
             Input::WallClock { boot_ms } => self.cluster.set_boot_time(boot_ms),
             Input::AlertFinished { id, result, took } => take_alert(&mut self.fx, now, id, result, took),
-            Input::WireAnswered { resource, hardware } => {
-                self.heed_answer(now, &resource, &hardware);
-                self.epoch.take_wire_answer(&self.cluster, &mut self.fx, now, resource, hardware);
+            Input::WireAnswered { resource, hardware, is_echo } => {
+                self.on_address_reply(now, resource, hardware, is_echo)
             }
             Input::WireTrouble { resource, trouble } => self.epoch.trouble(&resource, trouble),
-            Input::PeerAnswered { node, hardware } => {
-                self.cluster.connectivity_mut().wire.peer_answered(now, &node, hardware);
-                self.epoch.peer_answered(now, &node);
-            }
+            Input::PeerAnswered { node, hardware, is_echo } => self.on_host_reply(now, &node, hardware, is_echo),
             Input::Listening(listens) => self.cluster.take_listening(&mut self.fx, now, listens),
             Input::PeerRefused { node, address, reason } => {
                 if self.cluster.take_peer_refused(&mut self.fx, now, node, address, reason) {

@@ -13,6 +13,7 @@ use crate::admin::{
     KNOWN_WITHIN, Moves, changeable, chosen, clearing, failing_back, maintenance, moving, refused_as_witness,
     subject_named,
 };
+use crate::agreement::message::PeerMessage;
 use crate::alerts::{announce_drill, order_trial};
 use crate::effects::refused;
 use crate::fencing::commands::other_that_is_silent;
@@ -214,13 +215,21 @@ impl Node {
     /// `hearth fence NODE`, or `hearth node confirm-off NODE` if it `is_off`.
     fn order_off(&mut self, now: Timestamp, (token, is_off): (u64, bool), name: &str, by: &str) {
         let (cluster, fx) = (&self.cluster, &mut self.fx);
-        let silent = || other_that_is_silent(&self.lease, cluster, now, name);
+        let silent = || other_that_is_silent(&self.lease, cluster, now, name, is_off);
         let node = match cluster.refused_by_disk().map_or_else(silent, Err) {
             Ok(node) => node,
             Err(answer) => return fx.reply(token, answer, false),
         };
         let done = match is_off {
-            true => self.fencing.take_word(cluster, &self.lease, fx, now, (token, &node), by),
+            true => {
+                let overruled = self.epoch.overrule_replies(cluster, fx, now, &node, by);
+                // The node that is waiting for an address may be another one.
+                let message = PeerMessage::ConfirmedOff { node: node.clone(), by: by.to_owned() };
+                for (peer, _) in cluster.members().peers().filter(|(_, peer)| peer.is_alive()) {
+                    self.agreement.send_to(cluster, peer, &message);
+                }
+                self.fencing.take_word(cluster, &self.lease, fx, now, (token, &node), (by, &overruled))
+            }
             false => Some(self.fencing.fence_by_hand(cluster, fx, now, token, node.clone(), by)),
         };
         match done {

@@ -177,7 +177,13 @@ impl View<'_> {
                 (state, blocked) => {
                     let why = blocked.or(waits.map(|why| Told::plain(why)));
                     let why = why.unwrap_or_else(|| unblocked(self.cluster, record, group, state, placement));
-                    with_way_out(self.fencing, self.cluster, record, group, state, why)
+                    let why = with_way_out(self.fencing, self.cluster, record, group, state, why);
+                    // The executor or the takeover decision names the reply where this node itself is waiting for it.
+                    let is_named = waits.is_some() || !self.cluster.has_quorum();
+                    match self.epoch.blocking_reply(self.cluster, group).filter(|_| !is_named) {
+                        Some(reply) => format!("{}. {reply}", why.trim_end_matches('.')),
+                        None => why,
+                    }
                 }
             };
             GroupView {

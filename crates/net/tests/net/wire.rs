@@ -69,7 +69,9 @@ fn the_wire_is_silent_until_the_owner_answers_and_the_gate_decides_whether_it_do
         gate
     });
     for key in [V4, V6] {
-        until("an answer", || events.try_recv() == Ok(AskEvent::Answered { key, hardware: FAR.to_owned() }));
+        until("an answer", || {
+            events.try_recv() == Ok(AskEvent::Answered { key, hardware: FAR.to_owned(), is_echo: false })
+        });
     }
     peer.there(move || gate.close().unwrap());
 
@@ -95,10 +97,58 @@ fn who_answers_for_everything_is_a_proxy_and_is_ignored() {
     let (asker, mut events) = Asker::start().unwrap();
     asker.set(vec![question(V4)]);
     until("the proxy is known", || events.try_recv() == Ok(AskEvent::Proxy { key: V4, hardware: FAR.to_owned() }));
-    while events.try_recv().is_ok() {}
-    for _ in 0..5 {
+    for _ in 0..15 {
         assert_eq!(next(&mut events), AskEvent::Asked { keys: vec![V4] });
     }
+}
+
+/// Harm: a router with proxy ND for the virtual IP blocks every failover.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_kernels_nd_proxy_is_not_an_owner() {
+    let peer = pair();
+    peer.there(|| {
+        for (setting, value) in
+            [("conf/all/forwarding", "1"), ("conf/far/proxy_ndp", "1"), ("neigh/far/proxy_delay", "0")]
+        {
+            std::fs::write(format!("/proc/sys/net/ipv6/{setting}"), value).unwrap();
+        }
+        run(&format!("ip neigh add proxy {V6} dev far"));
+    });
+    let (asker, mut events) = Asker::start().unwrap();
+    asker.set(vec![question(V6)]);
+    until("the proxy is known", || {
+        let event = next(&mut events);
+        assert!(!matches!(event, AskEvent::Answered { .. }), "{event:?}");
+        event == AskEvent::Proxy { key: V6, hardware: FAR.to_owned() }
+    });
+}
+
+/// Harm: an owner whose firewall drops all IP packets, or that cannot route a reply to this node, is taken for a table.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn an_owner_that_drops_ping_is_alive_in_every_round() {
+    let peer = pair();
+    peer.there(|| {
+        run("ip -4 addr flush dev far");
+        run(&format!("ip addr add {V4}/32 dev far"));
+        run(&format!("ip addr add {V6}/128 dev far nodad"));
+        run("ip link set far promisc on");
+        run("nft add table inet site ; add chain inet site in { type filter hook input priority 0 ; } ; \
+             add rule inet site in icmp type echo-request drop ; add rule inet site in icmpv6 type echo-request drop");
+    });
+    let (asker, mut events) = Asker::start().unwrap();
+    asker.set(vec![question(V4), question(V6)]);
+    let (mut rounds, mut answers) = (0, 0);
+    // Long enough for the tests to be repeated.
+    while rounds < 60 {
+        match next(&mut events) {
+            AskEvent::Asked { .. } => rounds += 1,
+            AskEvent::Answered { is_echo: false, .. } => answers += 1,
+            other => panic!("{other:?}"),
+        }
+    }
+    assert!(answers >= 2 * (rounds - 2), "{answers}");
 }
 
 /// Harm: a machine that boots while it is asked for finds its address taken, and stays without it.
@@ -118,7 +168,9 @@ fn a_neighbour_gets_its_address_while_it_is_asked_for() {
         run(&format!("ip addr add {V6}/64 dev far"));
     });
     for key in [V4, V6] {
-        until("an answer", || events.try_recv() == Ok(AskEvent::Answered { key, hardware: FAR.to_owned() }));
+        until("an answer", || {
+            events.try_recv() == Ok(AskEvent::Answered { key, hardware: FAR.to_owned(), is_echo: false })
+        });
     }
     assert_eq!(neighbour("10.77.0.1"), None, "this machine");
     assert_eq!(neighbour("192.0.2.1"), None, "behind a router");

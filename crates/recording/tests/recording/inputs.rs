@@ -114,9 +114,9 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
             remark: number.is_multiple_of(2).then(|| "SIGKILL sent to web".into()),
         }),
         Input::WireAsked { resource: resource.clone() },
-        Input::WireAnswered { resource: resource.clone(), hardware: text.clone() },
+        Input::WireAnswered { resource: resource.clone(), hardware: text.clone(), is_echo: flag },
         Input::WireTrouble { resource: resource.clone(), trouble: text.clone() },
-        Input::PeerAnswered { node: node.clone(), hardware: some.clone() },
+        Input::PeerAnswered { node: node.clone(), hardware: some.clone(), is_echo: flag },
         Input::AddressChanged {
             resource,
             change: if flag { AddressChange::Expired } else { AddressChange::InterfaceGone },

@@ -11,6 +11,12 @@ const ASKED_AFTER: Duration = Duration::from_millis(500);
 /// Hardware addresses that are remembered of a peer: one an interface.
 const HARDWARE_MAX: usize = 16;
 
+/// Describes a reply that shows a machine to be alive (R-TAKE-18).
+pub(crate) fn describe_reply(hardware: Option<&str>, is_echo: bool) -> String {
+    let request = if is_echo { "ping" } else { "unicast ARP or ND requests" };
+    format!("{} answers {request}", hardware.unwrap_or("its address"))
+}
+
 /// State of it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Wire {
@@ -21,6 +27,12 @@ pub(crate) struct Wire {
     hardware: BTreeMap<NodeName, BTreeSet<String>>,
     /// When one of them answered last.
     answered: BTreeMap<NodeName, Timestamp>,
+    /// The description of those replies.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    host_evidence: BTreeMap<NodeName, String>,
+    /// The description of the replies for a virtual IP that count as a sign of life of the peer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) serving_evidence: Option<String>,
 }
 
 impl Wire {
@@ -78,7 +90,18 @@ impl Wire {
         self.taken.values().map(|at| *at + ASKED_AFTER).min()
     }
 
-    pub(crate) fn peer_answered(&mut self, now: Timestamp, node: &NodeName, hardware: Option<String>) {
+    /// Notes a reply from a peer's own address. Its description stays while replies arrive within `lease` of each other.
+    pub(crate) fn peer_answered(
+        &mut self,
+        now: Timestamp,
+        node: &NodeName,
+        (hardware, is_echo): (Option<String>, bool),
+        lease: Duration,
+    ) {
+        if self.host_evidence(now, node, lease).is_none() {
+            let is_echo = is_echo || hardware.is_none();
+            self.host_evidence.insert(node.clone(), describe_reply(hardware.as_deref(), is_echo));
+        }
         self.answered.insert(node.clone(), now);
         let known = self.hardware.entry(node.clone()).or_default();
         if known.len() < HARDWARE_MAX {
@@ -89,6 +112,11 @@ impl Wire {
     /// Whether any own address of a peer has answered within that span.
     pub(crate) fn has_answered(&self, now: Timestamp, node: &NodeName, span: Duration) -> bool {
         self.answered.get(node).is_some_and(|at| now.since(*at) < span)
+    }
+
+    /// Describes the replies from a peer's own addresses, if one has arrived within `duration`.
+    pub(crate) fn host_evidence(&self, now: Timestamp, node: &NodeName, duration: Duration) -> Option<&str> {
+        self.host_evidence.get(node).filter(|_| self.has_answered(now, node, duration)).map(String::as_str)
     }
 
     /// Whether a hardware address is one of that peer.

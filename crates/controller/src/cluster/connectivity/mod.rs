@@ -8,6 +8,8 @@ pub(crate) mod scripts;
 mod table;
 
 use crate::Carrier;
+pub(crate) use address_checks::describe_reply;
+
 use crate::cluster::foreign_addresses::ForeignReports;
 use address_checks::Wire;
 use awaited::AwaitedInterfaces;
