@@ -212,6 +212,11 @@ pub struct Revocation {
     /// most 2^32 - 1.
     #[n(2)]
     pub age_us: u32,
+    /// The longest deadtime, in milliseconds, that the sender may have granted the node (R-LEASE-14). `None` means the
+    /// sender's own deadtime.
+    #[n(3)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub granted_ms: Option<u32>,
 }
 
 /// A shared value is encoded as the value itself.

@@ -91,6 +91,9 @@ fn packets() -> Vec<(String, Vec<u8>)> {
     trailing.push(0);
     let mut granting = newer_heartbeat();
     granting.peers[0].granted_ms = Some(20_000);
+    let (node, admission) = (granting.from.clone(), hearth_types::Admission(2));
+    let revoked = vec![hearth_wire::Revocation { node, admission, age_us: 7, granted_ms: Some(20_000) }];
+    granting.statement = Some(hearth_wire::Statement { revoked, ..Default::default() });
     list.push((
         "heartbeat that grants another deadtime".into(),
         sealed_in(2, &home, &Message::Heartbeat(granting.into())),

@@ -94,7 +94,7 @@ impl Rules {
         let age = if voter == A && !self.keeps(Part::OwnVote) { self.lease } else { machine.vouched };
         let is_news = |known: Statement| known.admission < admission || known.age < age;
         if state.stated[voter].is_none_or(is_news) {
-            state.stated[voter] = Some(Statement { admission, age });
+            state.stated[voter] = Some(Statement { admission, age, longest: machine.longest });
         }
     }
 
@@ -102,18 +102,20 @@ impl Rules {
     /// the youngest of them 1.05 L has passed since it last vouched; the epoch is as old.
     pub(crate) fn is_proven(&self, state: &State) -> bool {
         let record = state.truth();
-        let lease = if self.keeps(Part::LongestLease) { state.known_longest } else { self.voters_lease() };
-        let wait = if self.keeps(Part::Twentieth) { lease } else { lease - 1 };
+        let known = if self.keeps(Part::LongestLease) { state.known_longest } else { self.voters_lease() };
+        let wait = |lease: Ticks| if self.keeps(Part::Twentieth) { lease } else { lease - 1 };
+        let lease = |it: &Statement| if self.keeps(Part::ReportedGrant) { known.max(it.longest) } else { known };
         let stated = record.voters.nodes().filter_map(|voter| state.stated[voter]);
-        let ages: Vec<Ticks> = stated.filter(|it| it.admission >= record.admission).map(|it| it.age).collect();
-        let old = ages.iter().filter(|age| **age >= wait).count();
+        let ages: Vec<Statement> = stated.filter(|it| it.admission >= record.admission).collect();
+        let old = ages.iter().filter(|it| it.age >= wait(lease(it))).count();
         let most = majority(record.voters.nodes().count());
         let enough = match self.left_out {
             Some(Part::Majority) => old >= 1,
             Some(Part::Youngest) => old >= 1 && ages.len() >= most,
             _ => old >= most,
         };
-        let epoch = !record.switched || state.epoch.is_some_and(|age| age >= wait) || !self.keeps(Part::EpochAge);
+        let epoch =
+            !record.switched || state.epoch.is_some_and(|age| age >= wait(known)) || !self.keeps(Part::EpochAge);
         record.lost && !record.freed && enough && epoch
     }
 }

@@ -13,7 +13,7 @@ fn main() -> ExitCode {
         ("one epoch, a lease of three ticks", whole.in_one_epoch().with_lease(3)),
         ("nobody killed, a lease of two ticks", Rules { others: 0, ..whole.without_crash().with_lease(2) }),
         ("unequal timers, one epoch", whole.in_one_epoch().with_unequal_timers()),
-        ("unequal timers, nobody killed", whole.without_crash().with_unequal_timers()),
+        ("unequal timers, a voter is replaced", Rules::unequal_in_two_epochs()),
     ];
     println!("\nThree voters, all rules:");
     for (name, rules) in searches {

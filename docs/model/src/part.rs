@@ -43,11 +43,13 @@ pub enum Part {
     StoredGrant,
     /// R-LEASE-14
     OnlyGranted,
+    /// R-LEASE-14
+    ReportedGrant,
 }
 
 impl Part {
     /// Every part without which there are two owners.
-    pub const NEEDED: [Part; 18] = [
+    pub const NEEDED: [Part; 19] = [
         Part::AtOnce,
         Part::ForEver,
         Part::DurableFirst,
@@ -66,6 +68,7 @@ impl Part {
         Part::LongestLease,
         Part::StoredGrant,
         Part::OnlyGranted,
+        Part::ReportedGrant,
     ];
 
     /// All rules but this one, in the smallest world that shows what it is for.
@@ -73,6 +76,7 @@ impl Part {
         let clause = self.text().0;
         let world = match clause {
             "R-LEASE-12" => Rules::whole().without_crash(),
+            _ if self == Part::LongestLease => Rules::unequal_in_two_epochs(),
             "R-LEASE-14" => Rules::whole().in_one_epoch().with_unequal_timers(),
             _ => Rules::whole().in_one_epoch(),
         };
@@ -98,7 +102,8 @@ impl Part {
             Part::ProofFirst => ("R-LEASE-12", "a proof under way is finished before a reconfiguration"),
             Part::LeaseAgain => ("R-LEASE-5", "immediately before it acts the owner re-checks its lease"),
             Part::AssignmentAgain => ("R-LEASE-5", "and that no later entry takes its assignment away"),
-            Part::LongestLease => ("R-LEASE-14", "a proof waits for the longest lease that a voter has granted"),
+            Part::LongestLease => ("R-LEASE-14", "the longest granted lease travels with the decided entries"),
+            Part::ReportedGrant => ("R-LEASE-14", "a revocation reports the longest lease that the voter has granted"),
             Part::StoredGrant => ("R-LEASE-14", "a voter remembers that length across a restart"),
             Part::OnlyGranted => ("R-LEASE-14", "the owner derives no longer a lease than was granted"),
         }

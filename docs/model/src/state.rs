@@ -56,6 +56,8 @@ pub struct Statement {
     pub admission: Admission,
     /// Ticks since it last vouched for the owner, by its own word; grows by itself afterwards.
     pub age: Ticks,
+    /// The longest lease that it has granted the owner.
+    pub longest: Ticks,
 }
 
 /// A moment.

@@ -69,6 +69,11 @@ impl Rules {
         Rules { lease: 2, has_unequal_timers: true, others: 0, ..self }
     }
 
+    /// Returns the smallest search with unequal timers in which a voter is replaced.
+    pub fn unequal_in_two_epochs() -> Rules {
+        Rules { rounds: 2, ..Rules::whole().without_crash().with_unequal_timers() }
+    }
+
     /// Returns the length of a lease by the configuration of the other nodes.
     pub(crate) fn voters_lease(&self) -> Ticks {
         self.lease - Ticks::from(self.has_unequal_timers)
@@ -96,7 +101,9 @@ impl Rules {
     /// Every step that may come next.
     pub fn steps(&self, state: &State, steps: &mut Vec<Step>) {
         steps.extend([Step::Tick, Step::ActLate]);
-        steps.extend(self.has_unequal_timers.then_some(Step::Reconfigure));
+        // Where a voter is replaced, the lease is only lengthened. Otherwise there would be too many states.
+        let may_change = self.has_unequal_timers && (state.configured < self.lease || !self.replaces);
+        steps.extend(may_change.then_some(Step::Reconfigure));
         for node in NODES {
             if node != A && state.votes(node) && !self.refuses(state, node) {
                 steps.push(Step::Vouch(node));

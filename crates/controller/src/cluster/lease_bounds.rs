@@ -97,10 +97,21 @@ impl Cluster {
         }
     }
 
-    /// Follows the deadtime in a peer's newest heartbeat.
-    pub(crate) fn track_peer_deadtime(&mut self, now: Timestamp, heartbeat: &Heartbeat) {
+    /// Returns the longest deadtime that this node may have granted `node`, unless it equals the local deadtime.
+    pub(crate) fn longest_grant_ms(&self, node: &NodeName) -> Option<u32> {
+        let longest = &self.lease_bounds.longest;
+        let granted = longest.get(node).or(longest.get(&self.local)).copied();
+        granted.filter(|granted| *granted != millis(self.config.cluster.timing.deadtime))
+    }
+
+    /// Follows the deadtime in a peer's newest heartbeat, and the grants to the nodes that it has revoked. Returns true if a
+    /// bound has risen.
+    pub(crate) fn track_peer_deadtimes(&mut self, now: Timestamp, heartbeat: &Heartbeat) -> bool {
+        let revoked = heartbeat.statement.iter().flat_map(|statement| &statement.revoked);
+        let grants = revoked.map(|it| (it.node.clone(), it.granted_ms.unwrap_or(heartbeat.deadtime_ms))).collect();
+        let has_new_grant = self.merge_lease_bounds(&grants);
         let heard_since = self.members.peer(&heartbeat.from).map_or(now, |peer| peer.alive_since);
-        self.track_deadtime(now, &heartbeat.from, heartbeat.deadtime_ms, heard_since);
+        self.track_deadtime(now, &heartbeat.from, heartbeat.deadtime_ms, heard_since) || has_new_grant
     }
 
     /// Follows the local deadtime, which a reload or a restart may have changed. Returns true if its bound has risen.

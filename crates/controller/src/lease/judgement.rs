@@ -72,6 +72,7 @@ impl Lease {
                 node: node.clone(),
                 admission: revoked.admission,
                 age_us: micros(now.since(cluster.last_vouched_at(node, revoked))),
+                granted_ms: cluster.longest_grant_ms(node),
             })
         };
         Some(Statement {

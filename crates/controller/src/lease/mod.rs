@@ -342,7 +342,11 @@ impl Lease {
     ) -> (Arc<BTreeSet<ResourceId>>, Vec<ResourceId>) {
         let timing = cluster.config().cluster.timing;
         let lease = timing.lease();
-        let listened = self.suspended.is_some_and(|suspension| now.since(suspension.since) >= timing.deadtime);
+        let listened = self.suspended.is_some_and(|suspension| {
+            // The peer may have taken over and then frozen, with a lease that is longer than the local one (R-LEASE-14).
+            let deadtime = cluster.only_other().map_or(timing.deadtime, |peer| cluster.longest_deadtime(&peer));
+            now.since(suspension.since) >= deadtime
+        });
         if listened && !hears_another_line(cluster) {
             self.doubts = cluster.any_refused_words(now).is_some();
             self.resume(cluster, fx, now, "no heartbeat arrived from another node within deadtime");

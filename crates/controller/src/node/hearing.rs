@@ -83,8 +83,8 @@ impl Node {
         if !first_copy && known == Some(heartbeat.incarnation) {
             return news;
         }
-        self.cluster.track_peer_deadtime(now, heartbeat);
-        if before.as_ref().is_none_or(|before| before.deadtime_ms != heartbeat.deadtime_ms) {
+        let has_risen = self.cluster.track_peer_deadtimes(now, heartbeat);
+        if has_risen || before.as_ref().is_none_or(|before| before.deadtime_ms != heartbeat.deadtime_ms) {
             self.agreement.share_lease_bounds(&self.cluster);
             news = true;
         }

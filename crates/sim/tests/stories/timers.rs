@@ -120,6 +120,19 @@ fn the_standby_of_a_pair_waits_for_the_longer_lease_of_a_frozen_owner() {
 }
 
 #[test]
+fn a_thawed_owner_listens_until_the_longer_lease_of_its_successor_has_ended() {
+    let mut cluster = cluster(2, &[B], |_| {});
+    cluster.freeze(A);
+    cluster.run_to(LONG * 2, "b serves", |cluster| cluster.servers(IP) == [B]);
+    cluster.split(&[A]);
+    cluster.freeze(B);
+    cluster.thaw(A);
+    cluster.run(LONG * 2);
+    assert_eq!(cluster.servers(IP), [A], "{}", cluster.story());
+    assert_eq!(cluster.overlap(), Duration::ZERO, "two owners\n{}", cluster.story());
+}
+
+#[test]
 fn the_nodes_of_a_pair_do_not_switch_each_other_off() {
     // The owner has the first turn. With its own deadtime, the standby would begin the second turn at about the same time.
     for deadtime in (1800..2300).step_by(50) {

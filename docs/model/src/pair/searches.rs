@@ -72,8 +72,9 @@ fn unfenced() -> World {
 
 /// Gives node 0 a lease that outlasts the deadtime of node 1. A node that has lost its state would not know that.
 fn unequal(mut world: World) -> World {
-    world.faults.retain(|fault| ![Fault::LostState, Fault::RestoredState, Fault::RestoredAloneState].contains(fault));
-    World { name: format!("{}, unequal timers", world.name), longer_by: 2, ..world }
+    let kept = [Fault::PowerLoss, Fault::DaemonCrash, Fault::Freeze, Fault::CarrierLoss, Fault::Split];
+    world.faults.retain(|fault| kept.contains(fault));
+    World { name: format!("{}, unequal timers", world.name), longer_by: 4, ..world }
 }
 
 fn one_survives() -> World {

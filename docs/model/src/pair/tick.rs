@@ -70,7 +70,7 @@ impl World {
             (daemon.silence, daemon.favoured_for) = (0, None);
             daemon.is_listening = self.keeps(Safeguard::Listening);
         }
-        daemon.is_listening &= daemon.silence < DEADTIME;
+        daemon.is_listening &= daemon.silence < DEADTIME + self.extra_wait();
     }
 
     pub(super) fn receive_heartbeat(&self, state: &mut State, network: Network, node: usize) {
