@@ -23,7 +23,8 @@ pub struct Found {
 impl Found {
     /// What of [`SIGHTS`] should be among the moments that these rules allow, and is not.
     pub fn missing(&self, rules: &Rules) -> Vec<&'static str> {
-        let due = SIGHTS.iter().filter(|sight| rules.replaces || !sight.second_epoch);
+        let leaders = rules.rounds - usize::from(rules.replaces);
+        let due = SIGHTS.iter().filter(|sight| (rules.replaces || !sight.second_epoch) && sight.leaders <= leaders);
         due.map(|sight| sight.what).filter(|what| !self.reached.contains(what)).collect()
     }
 }
@@ -35,6 +36,8 @@ pub struct Sight {
     pub what: &'static str,
     /// Whether it needs a second epoch.
     pub second_epoch: bool,
+    /// The number of leaders that the first epoch needs for it.
+    leaders: usize,
     is: fn(&Rules, &State) -> bool,
 }
 
@@ -43,16 +46,19 @@ pub const SIGHTS: [Sight; 6] = [
     Sight {
         what: "another may start what the lost owner held",
         second_epoch: false,
+        leaders: 1,
         is: |_, state| state.truth().freed,
     },
     Sight {
         what: "the owner was called lost, and serves under its next admission",
         second_epoch: false,
+        leaders: 2,
         is: |_, state| state.record(A).admission == 2 && state.record(A).assigned && state.gate > 0,
     },
     Sight {
         what: "a voter has accepted a loss that was overwritten, and the owner serves",
         second_epoch: false,
+        leaders: 1,
         is: |_, state| {
             let machine = &state.machines[B];
             machine.revoked == 1 && machine.accepted.is_none() && !state.truth().lost && state.gate > 0
@@ -61,11 +67,13 @@ pub const SIGHTS: [Sight; 6] = [
     Sight {
         what: "the owner's lease is over, and its gate is still open",
         second_epoch: false,
+        leaders: 1,
         is: |rules, state| rules.lease_left(state) == 0 && state.gate > 0,
     },
     Sight {
         what: "the owner holds by the majorities of two lists",
         second_epoch: true,
+        leaders: 1,
         is: |rules, state| {
             let named = state.vouches.iter().flatten().any(|vouch| vouch.next.is_some());
             named && !state.record(A).switched && rules.lease_left(state) > 0
@@ -74,6 +82,7 @@ pub const SIGHTS: [Sight; 6] = [
     Sight {
         what: "a lease is proven over in the second epoch",
         second_epoch: true,
+        leaders: 1,
         is: |_, state| state.truth().freed && state.truth().switched,
     },
 ];
