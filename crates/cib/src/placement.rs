@@ -12,11 +12,11 @@ pub const PLACEMENTS_END_FROM: u8 = 7;
 
 /// The author of the placements that pin adopted groups.
 pub const ADOPTION_AUTHOR: &str = "adoption";
-/// What precedes the user of `hearth failback`.
+/// The text before the name of the user who ran `hearth failback`.
 pub const FAILBACK_PREFIX: &str = "failback by ";
-/// What precedes the user of `hearth move`.
+/// The text before the name of the user who ran `hearth move`.
 pub const MOVE_PREFIX: &str = "move by ";
-/// What follows the user of `hearth drill`.
+/// The text after the name of the user who ran `hearth drill`.
 pub const DRILL_SUFFIX: &str = " as a drill";
 
 /// The origin of a requested placement.

@@ -114,7 +114,8 @@ fn an_upgrade_of_one_node_after_the_other_interrupts_the_service() {
 /// What needs the newer version is refused until then, and nobody is missing who could be named.
 #[test]
 fn an_order_that_comes_too_early_after_an_upgrade_is_refused_without_saying_how_long_to_wait() {
-    let mut cluster = pair_at([NEWEST - 1; 2]);
+    // `hearth node standby` needs version 6.
+    let mut cluster = pair_at([5; 2]);
     for node in [A, B] {
         replace(&mut cluster, node, NEWEST);
         cluster.run(ms(3000));
