@@ -28,7 +28,8 @@ type Circumstances = (BTreeSet<NodeName>, BTreeSet<NodeName>, u64, u64);
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Throttle {
     circumstances: Circumstances,
-    window_ends_at: Timestamp,
+    /// The number of the window, counted from boot.
+    window: u64,
     /// The entries that were proposed for each group in this window.
     spent: BTreeMap<GroupId, usize>,
     /// The groups that are waiting for `resumes_at`.
@@ -42,9 +43,10 @@ impl Throttle {
         let generations = record.nodes.values().map(|node| node.admission.0).sum();
         let requests = record.requests.values().map(|(_, number)| *number).fold(0, u64::wrapping_add);
         let circumstances = (view.alive.clone(), view.leaving.clone(), generations, requests);
-        if now >= self.window_ends_at || circumstances != self.circumstances {
-            let window = WINDOW.max(WINDOW_PER_GROUP * record.model.groups.len() as u32);
-            (self.circumstances, self.window_ends_at, self.resumes_at) = (circumstances, now + window, now);
+        let length = WINDOW.max(WINDOW_PER_GROUP * record.model.groups.len() as u32);
+        let window = now.0 / length.as_nanos() as u64;
+        if window != self.window || circumstances != self.circumstances {
+            (self.circumstances, self.window, self.resumes_at) = (circumstances, window, Timestamp::ZERO);
             self.spent.clear();
         }
         if now >= self.resumes_at { std::mem::take(&mut self.deferred) } else { BTreeSet::new() }

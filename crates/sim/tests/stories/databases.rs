@@ -120,6 +120,7 @@ fn a_placement_that_keeps_changing_is_throttled_and_delays_no_failover() {
         world.run(ms(20));
     }
     let changes = count(&world.site, "group-assigned") + count(&world.site, "group-unassigned");
+    // The flips may span two windows.
     assert!((24..=60).contains(&changes), "{changes} changes");
     let warns = |node: usize| world.site.machines[node].events.iter().any(|it| it.event.name == "planning-throttled");
     assert!(world.site.nodes().any(warns));
