@@ -41,12 +41,13 @@ const ELSEWHERE: [(&str, &str, &str); 2] =
     [("alone", "peer_addresses", "cluster"), ("keeping", "announce_burst", "fx")];
 
 /// What 0.1.0 did not have.
-const NEW: [&str; 11] = [
+const NEW: [&str; 12] = [
     "cluster boot_wall_ms",
     "cluster counted_before",
     "cluster failed_at",
     "cluster heard_from",
     "dc placements",
+    "dc plans",
     "dc stop_reasons",
     "resources attributes",
     "resources notices",
@@ -88,7 +89,10 @@ fn a_checkpoint_of_0_1_0_makes_the_same_node() {
         let mut wanted = state(controller).expect("at rest");
         wanted["fencing"]["right"] = serde_json::from_str(right).expect("JSON");
         wanted["dc"].as_object_mut().expect("a struct").remove("stop_reasons");
-        assert_eq!(state(&resumed).expect("at rest"), wanted);
+        let resumed = state(&resumed).expect("at rest");
+        // The planner's budgets begin anew.
+        wanted["dc"]["plans"] = resumed["dc"]["plans"].clone();
+        assert_eq!(resumed, wanted);
     }
 }
 
