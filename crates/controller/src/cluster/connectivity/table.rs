@@ -42,6 +42,7 @@ impl World {
             scripts: Default::default(),
             awaited: Default::default(),
             foreign: Default::default(),
+            peer_faults: BTreeMap::new(),
         };
         World { standing, now: Timestamp(1_000_000_000_000), here }
     }
