@@ -26,9 +26,6 @@ use std::time::{Duration, Instant};
 const GRACE: Duration = Duration::from_secs(1);
 /// Between two tries of an action that failed.
 const AGAIN: Duration = Duration::from_secs(1);
-/// How long a device may call a machine on that it has just turned off, as agents of fence-agents wait by themselves
-/// (`power_timeout`).
-const SWITCHES_WITHIN: Duration = Duration::from_secs(20);
 /// How long a machine is waited for that has not come on before.
 const ON_WITHIN: Duration = Duration::from_secs(5);
 /// What a fence agent's `status` exits with when the machine is off.
@@ -271,11 +268,10 @@ impl Order<'_> {
 
     /// Turns it off and on again. A machine that does not come on is off all the same.
     async fn reboot(&self) -> Result<String, String> {
-        let done = tokio::select! {
-            done = self.insist("reboot") => done?,
-            () = self.stays_off() => return Ok("the device reports that the node is off; it has not come on again".to_owned()),
+        let Some(done) = self.unless_left_off(self.insist("reboot")).await else {
+            return Ok(timeouts::LEFT_OFF.into());
         };
-        let said = believed("reboot", &done);
+        let said = believed("reboot", &done?);
         let Err(why) = said else { return said };
         if self.may_look() && self.status().await == Ok(Some(false)) {
             return Ok(format!("the device reports that the node is off; {why}"));
@@ -286,7 +282,7 @@ impl Order<'_> {
 
     /// What its status says after an `off` that was confirmed: some devices confirm what they have only begun.
     async fn is_off(&self, done: &Finished) -> Result<String, String> {
-        let (until, mut is_on) = (self.until.min(Instant::now() + SWITCHES_WITHIN), false);
+        let (until, mut is_on) = (self.until.min(Instant::now() + timeouts::SWITCHES_WITHIN), false);
         loop {
             match self.call("status").await?.ending {
                 Ending::Exited(IS_OFF) => return Ok("the device reports that the node is off".to_owned()),

@@ -1,11 +1,15 @@
 //! The inner timeouts of fence-agents. Their defaults of 3 to 20 s would end an agent long before the configured timeout.
 
-use super::{ON_WITHIN, Order, SWITCHES_WITHIN};
+use super::{ON_WITHIN, Order};
+use std::time::Duration;
 
+/// How long a device may still report a node as on after switching it off: the usual `power_timeout`.
+pub(super) const SWITCHES_WITHIN: Duration = Duration::from_secs(20);
 /// The parameter that switches all inner timeouts off, including those that the operator has set.
 const DISABLE: &str = "disable_timeout";
 const POWER: &str = "power_timeout";
 const CONNECTION: [&str; 2] = ["login_timeout", "shell_timeout"];
+pub(super) const LEFT_OFF: &str = "the device reports that the node is off; it has not come on again";
 
 impl Order<'_> {
     /// Returns the parameters that let the agent use the whole timeout of this command. The operator's own values take precedence.
@@ -25,10 +29,18 @@ impl Order<'_> {
         }
     }
 
+    /// Returns the result of `reboot`, or ends it and returns `None` if the node stays off.
+    pub(super) async fn unless_left_off<T>(&self, reboot: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            result = reboot => Some(result),
+            () = self.stays_off() => None,
+        }
+    }
+
     /// Returns once a reboot has left the node off for longer than the agent would wait by default, and otherwise never.
     ///
     /// Without its timeouts, an agent waits for ever for a broken node to come on, although that node is already fenced.
-    pub(super) async fn stays_off(&self) {
+    async fn stays_off(&self) {
         let is_disabled = self.may_look() && self.timeout_options().iter().any(|(name, _)| name == DISABLE);
         let Some(manual) = self.device.manual.as_ref().filter(|_| is_disabled) else {
             return std::future::pending().await;
