@@ -24,7 +24,7 @@ fi
 [ "$action" != where ] || echo here
 "#;
 const SCRIBE: &str = "#!/bin/sh\nenv | grep _alert_ | grep -v ^CRM_alert_recipient >>/mnt/log/alerts\n\
-                      echo \"$CRM_alert_recipient\" >/mnt/ha.d/recipient\n";
+                      echo \"$CRM_alert_recipient\" >>/mnt/ha.d/recipient\n";
 
 const HARESOURCES: &str = "a 10.77.0.50/24/eth0 assigned::/mnt/ha.d/resource.d/cloud::--token=hush-provider-1 \
     prefers::/mnt/ha.d/resource.d/redis-cli::-a::hushprefers::ping \
@@ -40,6 +40,7 @@ alert /mnt/ha.d/resource.d/post https://chat.example.org/hushalert
 stonith_host * /mnt/ha.d/resource.d/fence_parrot pcmk_host_list=a,b passwd=hushfence
 fall 1 prefers::/mnt/ha.d/resource.d/redis-cli::-a::hushprefers::ping
 monitor 200ms
+monitor 200ms assigned
 logfile /mnt/log/file
 debugfile /mnt/log/debug
 record 8M
@@ -132,7 +133,7 @@ fn no_output_has_a_planted_secret() {
     assert!(leaks.is_empty(), "{leaks}");
 
     // The programs get the real values, and the masked name of a resource is accepted in commands.
-    assert_eq!(sh(&bench, "a", "cat /mnt/ha.d/recipient"), "https://chat.example.org/hooks/hush-webhook-5\n");
+    assert_eq!(sh(&bench, "a", "head -n 1 /mnt/ha.d/recipient"), "https://chat.example.org/hooks/hush-webhook-5\n");
     assert_eq!(sh(&bench, "b", "cat /mnt/ha.d/haresources"), HARESOURCES);
     bench.order("a", &["why", "db::--password=*************"]);
 }
