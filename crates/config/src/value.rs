@@ -80,7 +80,7 @@ pub struct Hook {
 }
 
 impl Hook {
-    /// Returns its word of haresources.
+    /// Returns the hook as written in haresources.
     pub fn word(&self) -> String {
         self.args.iter().fold(alloc::format!("notify::{}", self.program), |word, argument| word + "::" + argument)
     }

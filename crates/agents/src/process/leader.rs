@@ -11,9 +11,9 @@ const GRACE: Duration = Duration::from_secs(1);
 /// The leader of a process group. It is valid until the node boots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leader {
-    /// Its process id.
+    /// The process id.
     pub pid: i32,
-    /// Its start in clock ticks since the boot, which distinguishes it from a later process with the same id.
+    /// The start time in clock ticks since the boot, which distinguishes it from a later process with the same id.
     pub started: u64,
 }
 

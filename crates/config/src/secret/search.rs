@@ -29,11 +29,11 @@ pub(super) enum Origin<'a> {
 /// The places in which a string counts as a secret.
 #[derive(Clone, Default)]
 pub(super) struct Needle {
-    /// It counts in any text if one of these precedes it, such as `password=` or `-a `.
+    /// The prefixes after which the string counts in any text, such as `password=` or `-a `.
     labels: BTreeSet<String>,
-    /// It counts anywhere in Hearth's own text, because it cannot be mistaken for an ordinary word.
+    /// True if the string counts anywhere in Hearth's own text, because it cannot be mistaken for an ordinary word.
     is_distinctive: bool,
-    /// It counts anywhere in the text of other programs.
+    /// True if the string counts anywhere in the text of other programs.
     is_foreign: bool,
 }
 

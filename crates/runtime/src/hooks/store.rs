@@ -3,7 +3,7 @@
 //! The one in the run directory is exact, and is written before and after each call. The one in the state directory only lists the
 //! hooks, so that one which is removed while the node is down still gets its last call. No call waits for that disk.
 
-use super::table::{Entry, Table, Told};
+use super::table::{Entry, LastCall, Table};
 use crate::files::{replace, write_private};
 use crate::{Folders, secrets, vault};
 use hearth_controller::HookState;
@@ -36,7 +36,7 @@ enum Stored {
         hooks: Vec<Entry>,
         call: Option<Call>,
     },
-    /// The form of release 0.2.0: the state that the hooks of each group were told last.
+    /// The form of release 0.2.0: the last state that the hooks of each group have received.
     States(BTreeMap<GroupId, HookState>),
 }
 
@@ -63,7 +63,7 @@ impl Store {
         let (stored, call) = match std::fs::read(&run_file).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()) {
             Some(Stored::Table { hooks, call }) => (hooks, call),
             Some(Stored::States(states)) => {
-                let told = |entry: &Entry| Some(entry.with_told(Told::State(*states.get(&entry.group)?)));
+                let told = |entry: &Entry| Some(entry.with_told(LastCall::State(*states.get(&entry.group)?)));
                 (configured.iter().filter_map(told).collect(), None)
             }
             None => (listed.clone(), None),
@@ -75,7 +75,7 @@ impl Store {
 
     pub(super) fn save(&mut self, table: &Table, call: Option<Call>) {
         let hooks = table.entries().to_vec();
-        let active = hooks.iter().filter(|entry| entry.is_active()).map(|entry| entry.with_told(Told::Uncertain));
+        let active = hooks.iter().filter(|entry| entry.is_active()).map(|entry| entry.with_told(LastCall::Uncertain));
         self.list(active.collect());
         let is_saved = !hooks.is_empty() && {
             let written = write_private(&self.run_file, encode(hooks, call).as_bytes());

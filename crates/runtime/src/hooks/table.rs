@@ -1,4 +1,4 @@
-//! What each hook has been told, and which call is due. Runs no program and touches no file.
+//! Tracks the last call of each hook, and decides which call is due. Runs no program and touches no file.
 
 use hearth_config::{Config, Hook};
 use hearth_controller::{HookState, Notification};
@@ -10,14 +10,14 @@ use std::time::Duration;
 /// The pauses before a failed call is repeated. They end, because a script may do its work and still exit with an error.
 const RETRY_PAUSES: [Duration; 3] = [Duration::from_secs(5), Duration::from_secs(30), Duration::from_secs(120)];
 
-/// What a hook knows about its group.
+/// The result of a hook's last call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Told {
-    /// It has never been called.
+pub(super) enum LastCall {
+    /// The hook has never been called.
     Nothing,
-    /// Its last call has failed, has not ended, or was made before the node booted.
+    /// The last call has failed, has not ended, or was made before the node booted.
     Uncertain,
-    /// Its last call has succeeded.
+    /// The last call has succeeded.
     State(HookState),
 }
 
@@ -30,12 +30,12 @@ pub(super) struct Entry {
     pub(super) hook: Hook,
     members: BTreeSet<ResourceId>,
     pub(super) priority: usize,
-    pub(super) told: Told,
-    /// It has left the configuration.
+    pub(super) told: LastCall,
+    /// True if the hook has left the configuration.
     pub(super) is_retired: bool,
-    /// It was added while a retired hook had the same program, whose last call could undo what this one has done.
+    /// True if the hook was added while a retired hook had the same program, whose last call could undo what this one has done.
     is_successor: bool,
-    /// It was added by a reload, so no other cluster manager has called it.
+    /// True if the hook was added by a reload, so no other cluster manager has called it.
     #[serde(skip)]
     is_added: bool,
     /// The state that it should be told, if that is known.
@@ -70,7 +70,7 @@ impl Entry {
             hook,
             members,
             priority: 0,
-            told: Told::Nothing,
+            told: LastCall::Nothing,
             is_retired: false,
             is_successor: false,
             is_added: false,
@@ -81,7 +81,7 @@ impl Entry {
     }
 
     /// Returns the stored part of this entry, with another `told`.
-    pub(super) fn with_told(&self, told: Told) -> Entry {
+    pub(super) fn with_told(&self, told: LastCall) -> Entry {
         Entry { told, is_added: false, wanted: None, failures: 0, retry_at: None, ..self.clone() }
     }
 
@@ -97,7 +97,7 @@ impl Entry {
 
     /// Returns true if the hook may have done something that it has not been told to end.
     pub(super) fn is_active(&self) -> bool {
-        !matches!(self.told, Told::Nothing | Told::State(HookState::Stop))
+        !matches!(self.told, LastCall::Nothing | LastCall::State(HookState::Stop))
     }
 }
 
@@ -138,7 +138,7 @@ impl Table {
         }
         for entry in &mut configured {
             let has_predecessor = self.entries.iter().any(|retired| retired.hook.program == entry.hook.program);
-            entry.is_successor = has_predecessor && (entry.is_successor || entry.told == Told::Nothing);
+            entry.is_successor = has_predecessor && (entry.is_successor || entry.told == LastCall::Nothing);
             let state = self.states.get(&entry.group);
             entry.want(state.map(|(state, _)| *state));
             entry.priority = state.map_or(entry.priority, |(_, priority)| *priority);
@@ -161,7 +161,7 @@ impl Table {
     pub(super) fn adopt(&mut self, change: &Notification) {
         self.set_state(change);
         let entries = self.entries.iter_mut().filter(|it| it.group == change.group && !it.is_added);
-        entries.filter(|it| it.told == Told::Nothing).for_each(|it| it.told = Told::State(change.state));
+        entries.filter(|it| it.told == LastCall::Nothing).for_each(|it| it.told = LastCall::State(change.state));
     }
 
     /// Makes the last call of these members' retired hooks due.
@@ -179,7 +179,7 @@ impl Table {
 
     /// Notes that a call is beginning, and returns its hook. `index` is from [`Table::next_call`].
     pub(super) fn begin_call(&mut self, index: usize) -> Entry {
-        self.entries[index].told = Told::Uncertain;
+        self.entries[index].told = LastCall::Uncertain;
         self.entries[index].clone()
     }
 
@@ -189,11 +189,11 @@ impl Table {
         let pause = RETRY_PAUSES.get(entry.failures).copied().filter(|_| !has_succeeded);
         entry.retry_at = pause.map(|pause| now + pause);
         entry.failures = if has_succeeded { 0 } else { entry.failures + 1 };
-        entry.told = entry.wanted.filter(|_| has_succeeded).map_or(Told::Uncertain, Told::State);
+        entry.told = entry.wanted.filter(|_| has_succeeded).map_or(LastCall::Uncertain, LastCall::State);
         if entry.is_retired {
             let program = entry.hook.program.clone();
             let successors = self.entries.iter_mut().filter(|it| it.is_successor && !it.is_retired && it.is_active());
-            successors.filter(|it| it.hook.program == program).for_each(|it| it.told = Told::Uncertain);
+            successors.filter(|it| it.hook.program == program).for_each(|it| it.told = LastCall::Uncertain);
             if pause.is_none() {
                 self.entries.remove(index);
             }
@@ -213,7 +213,7 @@ impl Table {
     /// Returns the index of the first hook whose call is due, and the state to tell it.
     pub(super) fn next_call(&self, now: Timestamp) -> Option<(usize, HookState)> {
         self.entries.iter().enumerate().find_map(|(index, entry)| {
-            let state = entry.wanted.filter(|state| entry.told != Told::State(*state))?;
+            let state = entry.wanted.filter(|state| entry.told != LastCall::State(*state))?;
             (entry.failures == 0 || entry.retry_at.is_some_and(|at| at <= now)).then_some((index, state))
         })
     }
