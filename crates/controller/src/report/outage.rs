@@ -53,6 +53,9 @@ impl View<'_> {
         let Some(worst) = position(GroupHealth::Failed).or_else(|| position(GroupHealth::Degraded)) else {
             let first = down.iter().find(|group| group.state != "stopped").unwrap_or(first);
             let headline = Headline::new("degraded", format!("{}.", describe(first, status)));
+            let mut groups = record.model.groups.iter().zip(&status.groups).filter(|(_, view)| view.is_down());
+            let reply = groups.find_map(|(group, _)| self.epoch.blocking_reply(cluster, group));
+            let headline = headline.and(reply.map(|reply| format!("{reply}.")));
             return Some(headline.and(count_running(status)).and(cluster.foreign_address_notes().pop()));
         };
         let health = if status.groups[worst].health == Some(GroupHealth::Failed) { "failed" } else { "degraded" };

@@ -48,11 +48,11 @@ pub(super) type Frame = (u16, Vec<u8>);
 /// What a reply has shown about a responder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Finding {
-    /// It is new, and should be tested at once.
+    /// The responder is new, and should be tested at once.
     Discovered,
-    /// It is a live machine that has the address.
+    /// The responder is a live machine that has the address.
     Alive,
-    /// Its ARP or ND replies come from a table. Reported once.
+    /// The ARP or ND replies come from a table. Reported once.
     Table,
 }
 
@@ -60,11 +60,11 @@ pub(super) enum Finding {
 struct Responder {
     /// The rounds since it was discovered.
     age: u32,
-    /// Its age at its latest reply of any kind.
+    /// The age at the latest reply of any kind.
     replied_at: u32,
-    /// Its age at its latest reply to a direct probe.
+    /// The age at the latest reply to a direct probe.
     direct_at: Option<u32>,
-    /// It has replied to a request that was not addressed to it.
+    /// Whether it has replied to a request that was not addressed to it.
     intercepts: bool,
     is_reported: bool,
     has_echoed: bool,
