@@ -71,4 +71,5 @@ mod three;
 mod timers;
 mod tutorial;
 mod upgrade;
+mod virtual_mac;
 mod witness;

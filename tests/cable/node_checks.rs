@@ -11,7 +11,7 @@ const WELL: &str = "test::!::-e::/mnt/ha.d/sick";
 const HOOK: &str = "#!/bin/sh\necho \"$*\" >>/mnt/ha.d/calls\n[ ! -e /mnt/ha.d/broken ] || { rm /mnt/ha.d/broken; echo 'no such table' >&2; exit 3; }\n";
 
 fn cold(line: &str, ha_cf: &str) -> Bench {
-    let shipped = ["IProute", "IPrule", "VirtualMAC", "shellfuncs"].map(|name| {
+    let shipped = ["IProute", "IPrule", "shellfuncs"].map(|name| {
         let path = format!("{}/resources/heartbeat/{name}", env!("CARGO_MANIFEST_DIR"));
         (name.to_owned(), std::fs::read_to_string(path).unwrap())
     });

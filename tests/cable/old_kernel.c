@@ -1,6 +1,7 @@
 /* Preloaded into a program, this makes the kernel refuse the nf_tables features that Linux 4.18 lacks: the netdev egress hook,
  * table owners, and dynamic sets (which it cannot look up). It replaces them with values that no kernel knows.
- * It also hides the protocol numbers of addresses and SO_BINDTOIFINDEX. With -DNO_NETFILTER, the kernel seems to have no netfilter at all. */
+ * It also hides the protocol numbers of addresses and SO_BINDTOIFINDEX. With -DNO_NETFILTER, the kernel seems to have no netfilter at all.
+ * With -DDYNAMIC_SETS, it accepts dynamic sets, as Linux 5.4 does. */
 #define _GNU_SOURCE
 #include <errno.h>
 #include <linux/netlink.h>
@@ -42,7 +43,9 @@ ssize_t send(int fd, const void *bytes, size_t length, int flags) {
             if (number) *number = 0;
         }
         if (message->nlmsg_type == NEW_TABLE) invalidate(find(first, end, TABLE_FLAGS), 0xfe);
+#ifndef DYNAMIC_SETS
         if (message->nlmsg_type == NEW_SET) invalidate(find(first, end, SET_FLAGS), DYNAMIC);
+#endif
         if (message->nlmsg_type == NEW_CHAIN && *family == NETDEV)
             invalidate(find(find(first, end, CHAIN_HOOK), end, HOOK_NUMBER), EGRESS);
     }

@@ -39,7 +39,7 @@ has_own_addresses() { holds "$1" "10.77.0.$(number_of "$1")" && holds "$1" "10.7
 is_serving() { only_on "$1" "$2" $VIP4 && only_on "$1" "$2" $VIP6 && on "$1" systemctl --quiet is-active application && is_well "$1"; }
 service_run() { on "$1" systemctl show --value --property InvocationID application; }
 # The elements of the sets have timeouts that change all the time.
-gate_rules() { on web1 nft --terse list table netdev hearth; }
+gate_rules() { on web1 nft --terse list ruleset netdev; }
 replies() { grep -c 'bytes from' "$LAB/ping-$1" || true; }
 has_more_replies() { [ "$(replies "$1")" -ge "$2" ]; }
 

@@ -1,8 +1,9 @@
-//! Runs operations on virtual IPs through the network crate.
+//! Runs operations on virtual IPs and virtual MACs through the network crate.
 
 use crate::runner::{AddressFuture, AddressOps};
 use hearth_net::AddressAgent;
-use hearth_types::{AddressSpec, OpAction, OpRequest};
+use hearth_types::{AddressSpec, OpAction, OpOutcome, OpRequest, VirtualMac};
+use std::sync::Arc;
 
 impl AddressOps for AddressAgent {
     fn run<'a>(&'a self, request: &'a OpRequest, address: &'a AddressSpec) -> AddressFuture<'a> {
@@ -11,4 +12,14 @@ impl AddressOps for AddressAgent {
             _ => Box::pin(std::future::ready(AddressAgent::run(self, request))),
         }
     }
+}
+
+/// Runs one operation on a virtual MAC. It is never cancelled, so that no later operation can overtake it.
+pub(crate) async fn run_virtual_mac(agent: Arc<AddressAgent>, action: OpAction, spec: VirtualMac) -> OpOutcome {
+    // A start runs on this thread, so that the network watch never sees the interface before it is up.
+    if action != OpAction::Stop {
+        return agent.run_virtual_mac(action, &spec);
+    }
+    let stop = tokio::task::spawn_blocking(move || agent.run_virtual_mac(action, &spec));
+    stop.await.unwrap_or(OpOutcome::Cancelled)
 }

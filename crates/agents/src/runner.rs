@@ -1,5 +1,6 @@
 //! One operation on one resource, whatever its agent is.
 
+use crate::address;
 use crate::balance::{self, BalanceOps};
 use crate::cancel::Cancel;
 use crate::check;
@@ -7,6 +8,7 @@ use crate::filesystem;
 use crate::lives::{Lives, Told};
 use crate::queue::Queue;
 use crate::script::{self, Scripts};
+use hearth_net::AddressAgent;
 use hearth_types::{
     AddressSpec, AgentClass, MountPolicy, OpAction, OpOutcome, OpRequest, OpResult, ResourceKind, ResourceModel,
     ResourceSpec, ScriptName, Timestamp,
@@ -29,6 +31,8 @@ pub trait AddressOps: Send + Sync {
 pub struct Agents {
     scripts: Scripts,
     addresses: Arc<dyn AddressOps>,
+    /// The native agent of `VirtualMAC`. Without it, a script of that name runs.
+    virtual_macs: Option<Arc<AddressAgent>>,
     lives: Option<Lives>,
     /// The policy of every configured mount, by mount point.
     mounts: BTreeMap<String, MountPolicy>,
@@ -37,7 +41,7 @@ pub struct Agents {
 impl Agents {
     /// Agents that find their scripts as `scripts` says and leave addresses to `addresses`.
     pub fn new(scripts: Scripts, addresses: Arc<dyn AddressOps>) -> Agents {
-        Agents { scripts, addresses, lives: None, mounts: BTreeMap::new() }
+        Agents { scripts, addresses, virtual_macs: None, lives: None, mounts: BTreeMap::new() }
     }
 
     /// Sets the policies for the mounts of `model`. `policies` holds those that differ from the default, by mount point.
@@ -49,6 +53,11 @@ impl Agents {
             _ => None,
         });
         Agents { mounts: mounts.collect(), ..self }
+    }
+
+    /// Runs `VirtualMAC` resources natively.
+    pub fn with_virtual_macs(self, agent: Arc<AddressAgent>) -> Agents {
+        Agents { virtual_macs: Some(agent), ..self }
     }
 
     /// The same with somebody who is told when a process by which a service lives has ended; a monitor then says whether the
@@ -81,7 +90,10 @@ impl Agents {
     async fn run_now(&self, request: &OpRequest, mut cancel: Cancel) -> OpResult {
         let began = Instant::now();
         let mut remark = None;
-        let lives = self.lives.as_ref().filter(|_| balancer(&request.resource).is_none());
+        let lives = self
+            .lives
+            .as_ref()
+            .filter(|_| balancer(&request.resource).is_none() && request.resource.virtual_mac().is_none());
         if let Some(lives) = lives {
             lives.before(request);
         }
@@ -134,6 +146,9 @@ impl Agents {
         }
         if let Some(balance) = balancer(&request.resource) {
             return bounded(balance.run(request), request, &request.resource.agent, cancel).await;
+        }
+        if let Some((agent, spec)) = self.virtual_macs.clone().zip(request.resource.virtual_mac()) {
+            return address::run_virtual_mac(agent, request.action, spec).await;
         }
         match (&request.resource.kind, request.resource.class) {
             (ResourceKind::Address(address), _) => {

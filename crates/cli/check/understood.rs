@@ -99,6 +99,9 @@ pub(super) fn home<'a>(config: &'a Config, group: &'a GroupSpec) -> Home<'a> {
 
 /// What a resource is on this machine, in a few words.
 pub(crate) fn what(resource: &ResourceSpec, machine: &System) -> String {
+    if let Some(spec) = resource.virtual_mac().filter(|_| !machine.has_virtual_mac_script()) {
+        return format!("virtual MAC {} on {}", spec.name, spec.parent);
+    }
     match &resource.kind {
         ResourceKind::Address(address) => {
             let on = address.interface.as_ref().map(|name| format!(" on {name}")).unwrap_or_default();

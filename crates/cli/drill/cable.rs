@@ -8,7 +8,7 @@ use crate::status::fetch;
 use crate::trouble::{Exit, Trouble};
 use clap::Args;
 use hearth_control::{GroupView, Status};
-use hearth_runtime::{Cut, GateError, GateMode, Snapshot};
+use hearth_runtime::{Cut, Snapshot, is_a_daemons};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -26,7 +26,7 @@ pub(crate) struct WithdrawOptions {
 pub(crate) fn withdraw(socket: &Path, options: &WithdrawOptions) -> Result<Exit, Trouble> {
     let WithdrawOptions { interface, seconds } = options;
     let refused = |text: String| Trouble::new(Exit::Error, text);
-    if matches!(GateMode::probe(), Ok(GateMode::Fallback) | Err(GateError::Unsupported { .. })) {
+    if Cut::is_unsupported() {
         let text = format!(
             "cannot disconnect {interface}: this kernel has no netdev egress hook (Linux 5.16 or later has it)"
         );
@@ -55,9 +55,12 @@ fn spared(status: &Status, network: &Snapshot, interface: &str) -> Result<(), St
     const KINDS: [&str; 6] = ["veth", "vlan", "bond", "team", "bridge", "macvlan"];
     let link = network.link(interface).filter(|link| !link.is_loopback());
     let link = link.ok_or_else(|| format!("{interface} does not exist, or is the loopback interface"))?;
+    // A virtual MAC has only virtual IPs, so it carries no heartbeats, and is meant to be disconnected with its parent.
+    let has_own_address = |index| network.addresses.iter().any(|it| it.index == index && !is_a_daemons(it));
     let above = network
         .links
         .values()
+        .filter(|other| other.kind.as_deref() != Some("macvlan") || has_own_address(other.index))
         .find(|other| link.master == Some(other.index) || (other.lower == Some(link.index) && !other.lower_elsewhere));
     if let Some(above) = above {
         return Err(format!("{interface} is used by {}; name that interface instead", above.name));

@@ -96,14 +96,19 @@ pub(crate) fn without_reset(lines: &[ResetLine], groups: &[GroupSpec], report: &
     let is_on = lines.iter().rfind(|line| line.subject.is_none()).is_none_or(|line| line.is_on);
     let mut off: BTreeSet<ResourceId> = addresses().filter(|_| !is_on).map(|(id, _)| id.clone()).collect();
     for (is_on, (name, span)) in lines.iter().filter_map(|line| Some((line.is_on, line.subject.as_ref()?))) {
-        match addresses().find(|(id, ip)| id.as_str() == name || name.parse() == Ok(*ip)) {
-            Some((id, _)) if is_on => drop(off.remove(id)),
-            Some((id, _)) => drop(off.insert(id.clone())),
-            None => {
-                let ips: Vec<String> = addresses().map(|(_, ip)| ip.to_string()).collect();
-                let wrong = error("unknown-resource", span.clone(), format!("no group has the virtual IP `{name}`"));
-                let wrong = wrong.help("write the address, or the name of its resource");
-                report.push(wrong.nearest(name, ips.iter().map(String::as_str)));
+        // A link-local address may be on several interfaces.
+        let named: Vec<_> = addresses().filter(|(id, ip)| id.as_str() == name || name.parse() == Ok(*ip)).collect();
+        if named.is_empty() {
+            let ips: Vec<String> = addresses().map(|(_, ip)| ip.to_string()).collect();
+            let wrong = error("unknown-resource", span.clone(), format!("no group has the virtual IP `{name}`"));
+            let wrong = wrong.help("write the address, or the name of its resource");
+            report.push(wrong.nearest(name, ips.iter().map(String::as_str)));
+        }
+        for (id, _) in named {
+            if is_on {
+                off.remove(id);
+            } else {
+                off.insert(id.clone());
             }
         }
     }

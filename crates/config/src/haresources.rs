@@ -10,6 +10,7 @@ mod native;
 mod observers;
 mod ocf;
 mod strange;
+mod virtual_mac;
 
 use crate::letters::{lookalike, unreadable};
 use crate::lex::{Word, lines, place, uncommented, words};
@@ -23,13 +24,14 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-pub use builtin::{is_built_in, is_site_script};
+pub use builtin::{has_virtual_mac_script, is_built_in, is_site_script};
+use core::net::IpAddr;
 use core::ops::Range;
 use core::time::Duration;
 use hearth_placement::Meta;
 use hearth_types::{
     AgentClass, GroupId, GroupSpec, MountPolicy, NodeName, OnStopFail, OpTimeouts, ResourceId, ResourceKind,
-    ResourceSpec, ScriptName,
+    ResourceSpec, ScriptName, VirtualMac,
 };
 pub use native::table::{Handling, Parameter, REPLACED_AGENTS, ReplacedAgent};
 pub(crate) use observers::Observers;
@@ -81,6 +83,9 @@ pub(crate) struct Reader<'a> {
     /// The groups that have an alias, each with it and its location.
     aliases: Vec<(GroupId, String, Range<usize>)>,
     observers: Observers,
+    virtual_macs: Vec<VirtualMac>,
+    /// The key of each link-local address, by address and interface.
+    link_local_keys: BTreeMap<(IpAddr, Option<String>), String>,
 }
 
 /// Reads the file, and returns its groups, their aliases, and their checks and hooks.
@@ -151,6 +156,8 @@ impl<'a> Reader<'a> {
             mount_policies,
             aliases,
             observers: Observers::default(),
+            virtual_macs: Vec::new(),
+            link_local_keys: BTreeMap::new(),
         }
     }
 
@@ -377,6 +384,9 @@ impl<'a> Reader<'a> {
     }
 
     fn script_draft(&mut self, word: &Word<'_>, agent: &str, args: Vec<String>) -> Option<Draft> {
+        if agent == VirtualMac::AGENT && !has_virtual_mac_script(self.environment) {
+            return self.virtual_mac(word, args);
+        }
         let class = match self.environment.script(agent) {
             _ if self.runs_built_in(agent, &args) => AgentClass::Heartbeat,
             Some((class, _)) => class,

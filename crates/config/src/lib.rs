@@ -53,7 +53,9 @@ pub use crm::{crm_digest, other_device, placeholder_groups, with_devices_of, wit
 pub use digest::{digest, list_refusal, reload_refusals};
 pub use edit::ListChange;
 pub use failing::failure_policy;
-pub use haresources::{Handling, Parameter, REPLACED_AGENTS, ReplacedAgent, is_built_in, is_site_script};
+pub use haresources::{
+    Handling, Parameter, REPLACED_AGENTS, ReplacedAgent, has_virtual_mac_script, is_built_in, is_site_script,
+};
 pub use letters::invisible;
 pub use paths::{kept_paths, path};
 pub use secret::{Secrets, file_holds_secret, holds_secret, masked, redacted, shown, spans};
@@ -91,8 +93,9 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     let mut rules = Rules::default();
     let crm = sources.crm.as_deref().filter(|text| crm::runs_something(text));
     if let Some((text, model)) = crm.zip(model) {
-        let reader =
+        let mut reader =
             haresources::Reader::new(text, sources, who, &file.defaults, environment, &mut mounts, &mut devices);
+        reader.continue_after(&groups);
         crm::resources(text, &model, who, reader, &mut groups);
         // `model` lacks the fence devices, which count when resources are balanced.
         rules = Rules::new(hearth_placement::read(text).0, crm_digest(text));

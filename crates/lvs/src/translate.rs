@@ -16,12 +16,12 @@
 use super::sync::Connection;
 use hearth_director::balance::{Method, Service, VirtualServer};
 use hearth_net::netlink::{ACK, APPEND, Builder, CREATE, Netlink, REQUEST};
+use hearth_net::{FULLNAT_PREFIX, identifier};
 use nix::sys::socket::SockProtocol;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
-const TABLE: &str = "hearth-fullnat-";
 const CHAIN: &str = "out";
 const NF_TABLES: u16 = 10 << 8;
 const TRACKING: u16 = 1 << 8;
@@ -55,12 +55,32 @@ fn bytes(ip: IpAddr) -> Vec<u8> {
     hearth_net::octets(ip)
 }
 
+fn table_name(file: &str) -> String {
+    format!("{FULLNAT_PREFIX}{}", identifier(file))
+}
+
+/// Returns the rules of that file as the kernel lists them, for noticing that a firewall reload has removed or replaced them.
+///
+/// # Errors
+/// The rules cannot be listed.
+pub fn installed_rules(file: &str) -> io::Result<Vec<Vec<u8>>> {
+    const GET_RULE: u16 = 7;
+    const HEADER: usize = 4;
+    let netlink = Netlink::open(SockProtocol::NetlinkNetFilter, 0)?;
+    let mut rules = Vec::new();
+    for family in [libc::NFPROTO_IPV4, libc::NFPROTO_IPV6] {
+        let header = [family as u8, 0, 0, 0];
+        rules.extend(netlink.dump(NF_TABLES | GET_RULE, &header, |request| request.text(1, &table_name(file)))?);
+    }
+    Ok(rules.iter().map(|rule| rule.body.get(HEADER..).unwrap_or_default().to_vec()).collect())
+}
+
 /// Makes the rules of that file those of `pairs`, in one step; without any there is no table.
 ///
 /// # Errors
 /// The kernel refuses, or lacks nft_nat.
 pub fn set(file: &str, pairs: &Pairs) -> io::Result<()> {
-    let (netlink, table) = (Netlink::open(SockProtocol::NetlinkNetFilter, 0)?, format!("{TABLE}{file}"));
+    let (netlink, table) = (Netlink::open(SockProtocol::NetlinkNetFilter, 0)?, table_name(file));
     for (family, is_ipv4) in [(libc::NFPROTO_IPV4 as u8, true), (libc::NFPROTO_IPV6 as u8, false)] {
         let of_family: Vec<_> = pairs.iter().filter(|(own, _)| own.is_ipv4() == is_ipv4).collect();
         let header = [family, 0, 0, 0];

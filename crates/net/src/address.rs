@@ -4,6 +4,7 @@ mod adoption;
 mod ownership;
 mod precedence;
 mod renewal;
+mod virtual_mac;
 
 pub use adoption::HeartbeatPath;
 pub use ownership::{LONGEST_UNMARKED, is_a_daemons};
@@ -15,6 +16,7 @@ use super::netlink::{ACK, Builder, CREATE, Netlink, REPLACE, REQUEST};
 use super::onlink::{self, MADE_BY_US};
 use super::relay::Handover;
 use super::rules::octets;
+use crate::{ScopedIp, sysctl};
 use hearth_types::{AddressSpec, OpAction, OpOutcome, OpRequest, ResourceKind, Timestamp};
 use nix::sys::socket::SockProtocol;
 use nix::time::{ClockId, clock_gettime};
@@ -34,15 +36,16 @@ pub struct AddressAgent {
     renewals: Netlink,
     held: Held,
     /// Looked for when they were to be renewed, and not found: they come by a start, if at all.
-    absent: Mutex<BTreeSet<IpAddr>>,
+    absent: Mutex<BTreeSet<ScopedIp>>,
     /// Addresses that hearthd has added and not removed yet, for kernels that store no protocol number.
-    added: Mutex<BTreeSet<IpAddr>>,
+    added: Mutex<BTreeSet<ScopedIp>>,
     /// Addresses that something else added and hearthd has taken over.
-    adopted: Mutex<BTreeMap<IpAddr, adoption::Adopted>>,
+    adopted: Mutex<BTreeMap<ScopedIp, adoption::Adopted>>,
     lists: Arc<Mirror>,
     pub(super) handover: Handover,
     /// What was renewed last.
     renewed: Mutex<Option<renewal::Queue>>,
+    virtual_macs: Mutex<virtual_mac::VirtualMacs>,
 }
 
 impl AddressAgent {
@@ -52,8 +55,8 @@ impl AddressAgent {
         let renewals = Netlink::open(SockProtocol::NetlinkRoute, 0)?;
         let held = Held::changed_by(netlink.port(), renewals.port());
         let lists = Arc::new(Mirror::without(renewals.port())?);
-        let (absent, added, adopted, handover, renewed) = Default::default();
-        Ok(AddressAgent { netlink, renewals, held, absent, added, adopted, lists, handover, renewed })
+        let (absent, added, adopted, handover, renewed, virtual_macs) = Default::default();
+        Ok(AddressAgent { netlink, renewals, held, absent, added, adopted, lists, handover, renewed, virtual_macs })
     }
 
     /// The kernel's lists, as this agent sees them.
@@ -76,7 +79,7 @@ impl AddressAgent {
                 self.now(spec.ip).and_then(|lists| self.look(request.action, spec, home(&lists, spec), &lists))
             }
             OpAction::Start => self.start(spec, request.lifetime, request.not_after).map(|()| true),
-            OpAction::Stop => self.withdraw(spec.ip).map(|_| true),
+            OpAction::Stop => self.withdraw(spec).map(|_| true),
             _ => Ok(true),
         };
         outcome(result)
@@ -113,17 +116,21 @@ impl AddressAgent {
     ) -> Result<bool, String> {
         match action {
             OpAction::Monitor => self.monitor(spec, home, snapshot),
-            _ => Ok(snapshot.holders(spec.ip).any(|(address, _)| self.is_ours(address))),
+            _ => Ok(snapshot.holders(spec).any(|(address, _)| self.is_ours(address))),
         }
     }
 
-    /// Adds the prefix route that the kernel omitted, unless the route of a local address covers the network.
+    /// Adds the prefix route that the kernel omitted, unless the route of a local address on the same interface covers the
+    /// network.
     fn reach_neighbours(&self, ip: IpAddr, held: &HeldAddress) -> Result<(), String> {
-        let source = held.overlapping.filter(|(_, prefix)| *prefix > held.prefix).map(|(own, _)| own);
-        if ip.is_ipv4() && source.is_none() {
+        let source = held.overlapping.filter(|(_, prefix)| ip.is_ipv4() && *prefix > held.prefix).map(|(own, _)| own);
+        let is_host = held.prefix == if ip.is_ipv4() { 32 } else { 128 };
+        if is_host || (ip.is_ipv4() && source.is_none() && !held.is_on_virtual_mac) {
             return Ok(());
         }
-        onlink::add(&self.netlink, &Address::new(held.index, ip, held.prefix), source)
+        // A longer prefix than the parent's would win despite its metric.
+        let prefix = held.overlapping.map_or(held.prefix, |(_, own)| own.min(held.prefix));
+        onlink::add(&self.netlink, &Address::new(held.index, ip, prefix), source)
             .map_err(|error| format!("cannot add a route to the network of {ip}/{}: {error}", held.prefix))
     }
 
@@ -133,7 +140,7 @@ impl AddressAgent {
     }
 
     fn monitor(&self, spec: &AddressSpec, home: Option<u32>, snapshot: &Snapshot) -> Result<bool, String> {
-        let holders = || snapshot.holders(spec.ip).filter(|(address, _)| self.is_ours(address));
+        let holders = || snapshot.holders(spec).filter(|(address, _)| self.is_ours(address));
         let Some((address, link)) = holders().find(|(address, _)| home.is_none_or(|home| home == address.index)) else {
             return match holders().next() {
                 Some((_, link)) => Err(format!("{} is on the wrong interface, {}", spec.ip, link.name)),
@@ -158,6 +165,7 @@ impl AddressAgent {
         not_after: Option<Timestamp>,
     ) -> Result<(), String> {
         self.handover.take_back(spec.ip);
+        self.restore_interface(spec)?;
         let snapshot = self.now(spec.ip)?;
         if let Some((address, holder)) = self.find_foreign(spec, &snapshot) {
             let (ip, prefix, name) = (spec.ip, address.prefix, &holder.name);
@@ -176,53 +184,72 @@ impl AddressAgent {
         let present = |address: &Address| {
             address.index == link.index && spec.prefix.is_none_or(|prefix| prefix == address.prefix)
         };
-        for (address, holder) in snapshot.holders(spec.ip).filter(|(it, _)| !present(it) && self.is_ours(it)) {
+        for (address, holder) in snapshot.holders(spec).filter(|(it, _)| !present(it) && self.is_ours(it)) {
             // Here on the wrong interface or with another prefix: it would answer from there too.
             promote_secondaries(holder, spec.ip)?;
             self.delete(address)
                 .map_err(|error| format!("{} cannot be moved off {}: {error}", spec.ip, holder.name))?;
         }
         promote_secondaries(link, spec.ip)?;
-        let kept = snapshot.holders(spec.ip).map(|(address, _)| address).find(|address| present(address));
+        let kept = snapshot.holders(spec).map(|(address, _)| address).find(|address| present(address));
         let prefix = kept.map_or(prefix, |address| address.prefix);
-        let held = HeldAddress {
-            label: label(spec, link)?,
-            broadcast: broadcast(spec, prefix),
-            overlapping: self.overlapping(&snapshot, spec.ip, prefix, link.index),
-            ..HeldAddress::new(link, prefix)
-        };
+        let held = self.describe(spec, link, prefix, &snapshot)?;
         let mut all = self.held.change();
         not_too_late(spec.ip, not_after)?;
         let before = Instant::now();
-        self.added().insert(spec.ip);
+        self.added().insert(spec.into());
         set(&self.netlink, spec.ip, &held, lifetime)
             .map_err(|error| format!("the kernel refused {}/{} on {}: {error}", spec.ip, held.prefix, link.name))?;
         self.reach_neighbours(spec.ip, &held)?;
-        all.insert(spec.ip, HeldAddress { valid_until: lifetime.map(|span| before + whole_seconds(span)), ..held });
+        all.insert(spec.into(), HeldAddress { valid_until: lifetime.map(|span| before + whole_seconds(span)), ..held });
         Ok(())
     }
 
+    /// Returns the entry for an address that is on `link` or about to be added there.
+    fn describe(
+        &self,
+        spec: &AddressSpec,
+        link: &Link,
+        prefix: u8,
+        snapshot: &Snapshot,
+    ) -> Result<HeldAddress, String> {
+        let parent = self.parent_of(link, snapshot);
+        Ok(HeldAddress {
+            label: label(spec, link)?,
+            broadcast: broadcast(spec, prefix),
+            overlapping: self.overlapping(snapshot, &Address::new(link.index, spec.ip, prefix), parent),
+            is_on_virtual_mac: parent.is_some(),
+            ..HeldAddress::new(link, prefix)
+        })
+    }
+
+    /// Returns true if this daemon holds the address and it is on its interface.
+    pub fn is_serving(&self, spec: &AddressSpec) -> bool {
+        self.held.lock().get(&spec.into()).is_some_and(|held| !held.lost)
+    }
+
     /// Takes the address away from every interface; says whether it was here.
-    pub fn withdraw(&self, ip: IpAddr) -> Result<bool, String> {
-        let lists = self.now(ip)?;
+    pub fn withdraw(&self, ip: impl Into<ScopedIp>) -> Result<bool, String> {
+        let ip = ip.into();
+        let lists = self.now(ip.ip)?;
         self.withdraw_by(ip, &lists)
     }
 
     /// The same with many; what went wrong, for people.
-    pub fn withdraw_all(&self, ips: &[IpAddr]) -> Vec<String> {
+    pub fn withdraw_all(&self, ips: &[ScopedIp]) -> Vec<String> {
         match Snapshot::read() {
             Ok(snapshot) => ips.iter().filter_map(|ip| self.withdraw_by(*ip, &snapshot).err()).collect(),
             Err(error) => vec![unreadable(error)],
         }
     }
 
-    fn withdraw_by(&self, ip: IpAddr, snapshot: &Snapshot) -> Result<bool, String> {
+    fn withdraw_by(&self, ip: ScopedIp, snapshot: &Snapshot) -> Result<bool, String> {
         let ours: Vec<_> = snapshot.holders(ip).filter(|(address, _)| self.is_ours(address)).collect();
         self.held.change().remove(&ip);
         let mut was_here = false;
         for (address, link) in ours {
             was_here = true;
-            promote_secondaries(link, ip)?;
+            promote_secondaries(link, ip.ip)?;
             self.delete(address).map_err(|error| format!("{ip} cannot be removed from {}: {error}", link.name))?;
         }
         self.added().remove(&ip);
@@ -232,7 +259,7 @@ impl AddressAgent {
 
     fn delete(&self, address: &Address) -> io::Result<()> {
         if (address.ip.is_ipv6() || address.flags & libc::IFA_F_NOPREFIXROUTE != 0)
-            && !self.held.lock().iter().any(|(other, held)| shares_route(address, *other, held))
+            && !self.held.lock().iter().any(|(other, held)| shares_route(address, other.ip, held))
         {
             onlink::remove(&self.netlink, address)?;
         }
@@ -266,7 +293,7 @@ fn set(netlink: &Netlink, ip: IpAddr, held: &HeldAddress, lifetime: Option<Durat
             // R-TAKE-6 has asked the wire already; waiting for the kernel's own question costs a second.
             let flags = libc::IFA_F_NODAD | libc::IFA_F_NOPREFIXROUTE;
             message.attribute(libc::IFA_FLAGS, &flags.to_ne_bytes());
-        } else if held.overlapping.is_some() {
+        } else if held.overlapping.is_some() || held.is_on_virtual_mac {
             message.attribute(libc::IFA_FLAGS, &libc::IFA_F_NOPREFIXROUTE.to_ne_bytes());
         }
         message.attribute(MADE_BY, &[MADE_BY_US]);
@@ -340,17 +367,8 @@ fn promote_secondaries(link: &Link, ip: IpAddr) -> Result<(), String> {
     if ip.is_ipv6() {
         return Ok(());
     }
-    let path = format!("/proc/sys/net/ipv4/conf/{}/promote_secondaries", link.name);
-    match std::fs::read_to_string(&path) {
-        Ok(now) if now.trim() != "0" => Ok(()),
-        _ => std::fs::write(&path, "1").map_err(|error| {
-            format!(
-                "net.ipv4.conf.{}.promote_secondaries cannot be set to 1 ({error}): other addresses of {} would vanish \
-                 with {ip}",
-                link.name, link.name
-            )
-        }),
-    }
+    sysctl::raise("ipv4", &link.name, "promote_secondaries", 1)
+        .map_err(|error| format!("{error}: other addresses of {} would vanish with {ip}", link.name))
 }
 
 fn label(spec: &AddressSpec, link: &Link) -> Result<Option<String>, String> {

@@ -4,6 +4,7 @@ use super::mirror::Mirror;
 use super::netlink::Netlink;
 use super::packet::{self, ARP, ARP_REPLY, ARP_REQUEST, IPV6};
 use super::rules::fallback;
+use crate::{ScopedIp, sysctl};
 use nix::sys::socket::SockProtocol;
 use socket2::Socket;
 use std::io;
@@ -57,14 +58,18 @@ impl Announcer {
             IpAddr::V4(ip) => {
                 vec![(ARP, packet::arp(ARP_REQUEST, hardware, ip, ip)), (ARP, packet::arp(ARP_REPLY, hardware, ip, ip))]
             }
-            IpAddr::V6(ip) => vec![(IPV6, packet::advertisement(hardware, ip))],
+            IpAddr::V6(ip) => {
+                // The kernel sets the flag in its own advertisements by the same rule.
+                let forwarding = sysctl::read("ipv6", interface, "forwarding").map_err(io::Error::other)?;
+                vec![(IPV6, packet::advertisement(hardware, ip, forwarding.is_some_and(|value| value != 0)))]
+            }
         };
         let dropped = || {
             io::Error::other(format!("the announcement of {ip} was dropped on {interface}: the address gate is closed"))
         };
         for (protocol, frame) in frames {
             if let Some(netfilter) = &self.netfilter
-                && fallback::is_closed(netfilter, ip)?
+                && fallback::is_closed(netfilter, ScopedIp::on(ip, interface))?
             {
                 return Err(dropped());
             }

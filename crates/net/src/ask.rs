@@ -50,13 +50,24 @@ pub struct Question<K> {
     /// Whether an address of this machine asks. Else nobody does, and a machine that gets the address just then takes it
     /// for a duplicate. The reply to an open question is not tested for being from a table, only for being from a proxy.
     pub is_open: bool,
+    /// The virtual MAC of the address, which gets a copy of each probe. The kernel delivers broadcasts to a macvlan through a
+    /// work queue, so a busy owner would respond to them too late.
+    pub virtual_mac: Option<[u8; 6]>,
 }
 
 impl<K> Question<K> {
     /// A service address on the interface where it would be served. The error is for people.
     pub fn address(key: K, spec: &AddressSpec, snapshot: &Snapshot) -> Result<Question<K>, String> {
         let (link, prefix) = snapshot.home(spec)?;
-        Ok(Question { key, ip: spec.ip, interface: Some(link.name.clone()), prefix, icmp: false, is_open: false })
+        Ok(Question {
+            key,
+            ip: spec.ip,
+            interface: Some(link.name.clone()),
+            prefix,
+            icmp: false,
+            is_open: false,
+            virtual_mac: None,
+        })
     }
 
     /// An address of a peer: by ICMP, and by ARP or ND if it is in a network of this machine.
@@ -70,6 +81,7 @@ impl<K> Question<K> {
             prefix: home.map_or(0, |(_, prefix)| prefix),
             icmp: true,
             is_open: false,
+            virtual_mac: None,
         }
     }
 
@@ -319,7 +331,7 @@ impl<K: Clone + Ord> Inquiry<K> {
             Ok(snapshot) => snapshot,
             Err(error) => return self.report_failure(&format!("the list of interfaces cannot be read: {error}")),
         };
-        self.own = snapshot.links.values().filter_map(Link::mac).collect();
+        self.own = snapshot.responding_macs().collect();
         let (mut used, mut keys) = (BTreeSet::new(), Vec::new());
         for at in 0..self.subjects.len() {
             self.subjects[at].reported.clear();
@@ -365,7 +377,9 @@ impl<K: Clone + Ord> Inquiry<K> {
         used.extend(protocols.iter().map(|protocol| (link.index, *protocol)));
         let sender = Sender { hardware, ip: source };
         self.subjects[at].origin = Some((link.index, sender));
-        let frames = self.subjects[at].responders.next_round(sender);
+        let mut frames = self.subjects[at].responders.next_round(sender);
+        let direct = question.virtual_mac.zip(frames.first());
+        frames.extend(direct.map(|(mac, (protocol, probe))| (*protocol, [&mac, &probe[mac.len()..]].concat())));
         self.send(link.index, frames).map_err(|error| format!("cannot probe for {ip} on {name}: {error}"))?;
         Ok(true)
     }

@@ -5,15 +5,14 @@ mod listing;
 mod mode;
 mod ticker;
 
-use super::link::Snapshot;
 use super::netlink::{Netlink, Refusal};
-use super::rules::{self, Batch, TABLE};
+use super::rules::{self, Batch, GateRules, TABLE, fallback};
+use crate::{ScopedIp, sysctl};
 pub use mode::GateMode;
-use mode::Table;
+use mode::{TABLES, Table};
 use nix::sys::socket::SockProtocol;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,8 +21,6 @@ pub use ticker::{Ticked, Ticker};
 
 /// Bit of the event group of nf_tables.
 const NFTABLES_EVENTS: u32 = 1 << 6;
-/// An interface may vanish between looking and building; then it is looked at again.
-const ATTEMPTS: u32 = 4;
 
 /// Addresses that may answer while marks come.
 const OPEN: rules::InFamily = |family| family.open;
@@ -84,12 +81,15 @@ pub struct Gate {
     events: Netlink,
     ticker: Ticker,
     mode: GateMode,
-    lease: Duration,
-    addresses: BTreeSet<IpAddr>,
-    interfaces: BTreeSet<String>,
+    rules: GateRules,
+    /// The interface of each address that is on a virtual MAC.
+    virtual_macs: BTreeMap<ScopedIp, String>,
+    /// The table of another release or mode is still open, and remains the gate until the first tick, so that an upgrade loses
+    /// no packet.
+    is_bypassed: bool,
     built: Option<Vec<Vec<u8>>>,
     /// Those that may answer while marks come; none: not known.
-    open: Option<Arc<BTreeSet<IpAddr>>>,
+    open: Option<Arc<BTreeSet<ScopedIp>>>,
 }
 
 impl Gate {
@@ -109,7 +109,7 @@ impl Gate {
     pub fn is_left() -> bool {
         let unsupported = [libc::EPROTONOSUPPORT, libc::EOPNOTSUPP, libc::EINVAL, libc::EPERM];
         match Netlink::open(SockProtocol::NetlinkNetFilter, 0).and_then(|it| listing::existing_tables(&it)) {
-            Ok(tables) => !tables.is_empty(),
+            Ok(tables) => tables.iter().any(|(_, is_active)| *is_active),
             Err(error) => error.raw_os_error().is_none_or(|code| !unsupported.contains(&code)),
         }
     }
@@ -120,7 +120,8 @@ impl Gate {
             return Ok(());
         }
         let socket = Netlink::open(SockProtocol::NetlinkNetFilter, 0)?;
-        change(&socket, &listing::existing_tables(&socket)?, Batch::delete_table)
+        let tables: Vec<Table> = listing::existing_tables(&socket)?.into_iter().map(|(table, _)| table).collect();
+        change(&socket, &tables, Batch::delete_table)
     }
 
     fn open_as(owner: Netlink, mode: GateMode, lease: Duration) -> Result<Gate, GateError> {
@@ -131,9 +132,9 @@ impl Gate {
             events,
             ticker,
             mode,
-            lease,
-            addresses: BTreeSet::new(),
-            interfaces: BTreeSet::new(),
+            rules: GateRules { lease, ..GateRules::default() },
+            virtual_macs: BTreeMap::new(),
+            is_bypassed: false,
             built: None,
             open: None,
         })
@@ -144,27 +145,40 @@ impl Gate {
         self.mode
     }
 
-    /// Makes the gate hold exactly these addresses on these interfaces (those of [`Snapshot::gate_interfaces`]), in one
+    /// Names the virtual MAC of each address that has one, for the next [`Gate::guard`]. Such an interface is closed unless one
+    /// of its addresses is open. It is not filtered while the gate leaves out one of its addresses.
+    pub fn set_virtual_macs(&mut self, virtual_macs: BTreeMap<ScopedIp, String>) {
+        if self.virtual_macs != virtual_macs {
+            (self.virtual_macs, self.open) = (virtual_macs, None);
+        }
+    }
+
+    /// Makes the gate hold exactly these addresses on these interfaces (those of [`crate::Snapshot::gate_interfaces`]), in one
     /// transaction; does nothing if it does already. Takes over the table of a dead owner: what answered goes on to
-    /// answer until its time ends, and nothing else answers in between. Interfaces that do not exist are left out.
-    pub fn guard(&mut self, addresses: &[IpAddr], interfaces: &[String]) -> Result<GateReport, GateError> {
-        let addresses: BTreeSet<IpAddr> = addresses.iter().copied().collect();
-        let interfaces: BTreeSet<String> = interfaces.iter().cloned().collect();
+    /// answer until its time ends, and nothing else answers in between.
+    pub fn guard(&mut self, addresses: &[ScopedIp], interfaces: &[String]) -> Result<GateReport, GateError> {
+        let addresses: BTreeSet<ScopedIp> = addresses.iter().copied().collect();
+        let mut virtual_macs: BTreeSet<String> = self.virtual_macs.values().cloned().collect();
+        for (_, interface) in self.virtual_macs.iter().filter(|(ip, _)| !addresses.contains(ip)) {
+            virtual_macs.remove(interface);
+        }
+        // A virtual MAC has its chains before it is created, so that creating it does not rebuild the gate.
+        let filtered = interfaces.iter().chain(&virtual_macs).cloned().collect();
+        let rules = GateRules { addresses, interfaces: filtered, virtual_macs, lease: self.rules.lease };
         let mut report = GateReport::default();
-        let same = self.addresses == addresses && self.interfaces == interfaces;
-        (self.addresses, self.interfaces) = (addresses, interfaces);
+        let same = std::mem::replace(&mut self.rules, rules) == self.rules;
         if !same || self.built.is_none() || self.built != Some(self.read()?) {
             self.build()?;
             report.built = true;
         }
-        report.notes = self.interfaces.iter().filter_map(|interface| quiet_arp(interface).err()).collect();
+        report.notes = interfaces.iter().filter_map(|interface| quiet_arp(interface).err()).collect();
         Ok(report)
     }
 
     /// The length of a lease changed: what the marks stand for is built anew at once.
     pub fn set_lease(&mut self, lease: Duration) -> Result<(), GateError> {
-        if self.lease != lease {
-            self.lease = lease;
+        if self.rules.lease != lease {
+            self.rules.lease = lease;
             if self.built.is_some() {
                 self.build()?;
             }
@@ -181,12 +195,12 @@ impl Gate {
 
     /// As [`Ticker::tick`], for exactly these addresses: others are shut before, and one that is new is let in behind the mark,
     /// so that a machine which stands still on the way opens nothing.
-    pub fn tick(&mut self, addresses: &Arc<BTreeSet<IpAddr>>, left: &dyn Fn() -> Duration) -> io::Result<Ticked> {
+    pub fn tick(&mut self, addresses: &Arc<BTreeSet<ScopedIp>>, left: &dyn Fn() -> Duration) -> io::Result<Ticked> {
         let is_same = self.open.as_ref() == Some(addresses);
         match &self.open {
             Some(open) if is_same || open.is_subset(addresses) => {}
             Some(open) => {
-                let stay: BTreeSet<IpAddr> = open.intersection(addresses).copied().collect();
+                let stay: BTreeSet<ScopedIp> = open.intersection(addresses).copied().collect();
                 self.let_in(stay.into())?;
             }
             // What a dead owner let in answers until its time ends: in one step it is replaced, without a gap.
@@ -196,21 +210,25 @@ impl Gate {
         if !is_same && matches!(ticked, Ticked::For(_)) && self.open.as_ref() != Some(addresses) {
             self.let_in(addresses.clone())?;
         }
+        if self.is_bypassed && matches!(ticked, Ticked::For(_)) {
+            self.end_bypass().map_err(io::Error::other)?;
+        }
         Ok(ticked)
     }
 
     /// While marks come, exactly these may answer.
-    fn let_in(&mut self, addresses: Arc<BTreeSet<IpAddr>>) -> io::Result<()> {
+    fn let_in(&mut self, addresses: Arc<BTreeSet<ScopedIp>>) -> io::Result<()> {
         let is_unknown = self.open.is_none();
         let old = self.open.take().unwrap_or_default();
         let (gone, new): (Vec<_>, Vec<_>) =
             (old.difference(&addresses).copied().collect(), addresses.difference(&old).copied().collect());
         let result = change(&self.owner, self.mode.tables(), |batch| {
             if is_unknown {
-                [rules::V4.open, rules::V6.open].into_iter().for_each(|set| batch.flush(set));
+                rules::FAMILIES.iter().for_each(|family| batch.flush(family.open));
             }
             batch.take_out(OPEN, &gone);
             batch.put_in(OPEN, &new);
+            self.open_virtual_macs(batch, &addresses);
         });
         match result {
             Err(error) if error.refusal_code() == Some(libc::ENOENT) => Err(absent()),
@@ -223,16 +241,41 @@ impl Gate {
     }
 
     /// Shuts addresses at once. An error means that they may answer: take them away.
-    pub fn shut(&mut self, addresses: &[IpAddr]) -> Result<(), GateError> {
+    pub fn shut(&mut self, addresses: &[ScopedIp]) -> Result<(), GateError> {
+        let mut open = self.open.as_deref().cloned().unwrap_or_default();
+        open.retain(|ip| !addresses.contains(ip));
         // Added first, in the same transaction, so that only a missing set is an error and not a missing element.
         change(&self.owner, self.mode.tables(), |batch| {
             batch.put_in(OPEN, addresses);
             batch.take_out(OPEN, addresses);
+            if addresses.iter().any(|ip| self.virtual_macs.contains_key(ip)) {
+                self.open_virtual_macs(batch, &open);
+            }
         })?;
-        if let Some(open) = &mut self.open {
-            Arc::make_mut(open).retain(|ip| !addresses.contains(ip));
-        }
+        self.open = self.open.take().map(|_| Arc::new(open));
+        if self.is_bypassed { self.end_bypass() } else { Ok(()) }
+    }
+
+    fn open_virtual_macs(&self, batch: &mut Batch, open: &BTreeSet<ScopedIp>) {
+        batch.open_virtual_macs(self.virtual_macs.iter().filter(|(ip, _)| open.contains(ip)).map(|(_, name)| name));
+    }
+
+    fn end_bypass(&mut self) -> Result<(), GateError> {
+        change(&self.owner, self.mode.tables(), |batch| batch.flush(rules::BYPASS))?;
+        self.is_bypassed = false;
+        self.remove_other_tables();
         Ok(())
+    }
+
+    /// Removes the tables of other modes and releases, and saved copies. They receive no ticks, and could keep addresses silent.
+    fn remove_other_tables(&self) {
+        let existing = listing::existing_tables(&self.owner).unwrap_or_default();
+        for (table, _) in existing.into_iter().filter(|(table, _)| !self.mode.tables().contains(table)) {
+            // A copy that nft still owns is dormant, or ends with that process.
+            if let Err(error) = change(&self.owner, &[table], Batch::delete_table) {
+                tracing::debug!("{error}");
+            }
+        }
     }
 
     /// Whether the gate is whole: cheap (one system call) while nobody touches it. If it is not, it is put back, and the
@@ -245,6 +288,9 @@ impl Gate {
         };
         if !touched {
             return Ok(());
+        }
+        if !self.is_bypassed {
+            self.remove_other_tables();
         }
         match self.read() {
             Ok(found) if found == *built => return Ok(()),
@@ -263,6 +309,7 @@ impl Gate {
     /// Removes the table: for an orderly exit, after the addresses were stopped.
     pub fn close(self) -> Result<(), GateError> {
         self.remove_unowned_relay();
+        self.remove_other_tables();
         if self.built.is_none() {
             return Ok(());
         }
@@ -273,8 +320,8 @@ impl Gate {
     /// address that returns to this node within two seconds.
     fn remove_unowned_relay(&self) {
         if self.mode == GateMode::Fallback {
-            // The kernel refuses this if the table has an owner, and then removes the table itself.
-            let _ = rules::owned::remove(&self.owner, rules::NETDEV, rules::relay::TABLE);
+            // The table does not exist in most cases.
+            let _ = change(&self.owner, &[(rules::NETDEV, rules::relay::TABLE)], Batch::delete_table);
         }
     }
 
@@ -287,7 +334,7 @@ impl Gate {
                 Ok(messages) => {
                     touched |= messages.iter().any(|message| {
                         message.port != self.owner.port()
-                            && self.mode.tables().iter().any(|table| listing::concerns(message, *table))
+                            && TABLES.iter().any(|table| listing::concerns(message, *table))
                     });
                 }
                 // Events were lost (ENOBUFS), or the socket is ill: look at the table itself.
@@ -297,56 +344,55 @@ impl Gate {
     }
 
     fn build(&mut self) -> Result<(), GateError> {
-        let mut attempt = 1;
-        loop {
-            match self.try_build() {
-                Err(GateError::Refused { error, .. })
-                    if attempt < ATTEMPTS && matches!(error.raw_os_error(), Some(libc::ENOENT | libc::ENODEV)) =>
-                {
-                    attempt += 1;
-                }
-                Err(error) => {
-                    self.built = None;
-                    return Err(error);
-                }
-                Ok(()) => {
-                    // A table that was removed has lost them.
-                    self.open = None;
-                    self.built = Some(self.read()?);
-                    return Ok(());
-                }
-            }
+        let is_first = self.built.take().is_none();
+        let existing = listing::existing_tables(&self.owner)?;
+        let is_open = |(table, is_active): &(Table, bool)| {
+            *is_active
+                && !self.mode.tables().contains(table)
+                && fallback::is_alive(&self.owner, *table).unwrap_or(false)
+        };
+        self.is_bypassed = (is_first || self.is_bypassed) && existing.iter().any(is_open);
+        match self.try_build(&existing, true) {
+            Err(error) if error.refusal_code() == Some(libc::EPERM) => return Err(GateError::Owned),
+            // The table has other flags or sets, or was changed meanwhile.
+            Err(GateError::Refused { .. }) => self.try_build(&listing::existing_tables(&self.owner)?, false)?,
+            result => result?,
         }
+        if !self.is_bypassed {
+            self.remove_other_tables();
+        }
+        // A table that was removed has lost them.
+        self.open = None;
+        self.built = Some(self.read()?);
+        Ok(())
     }
 
-    fn try_build(&self) -> Result<(), GateError> {
-        let snapshot = Snapshot::read()?;
-        let interfaces = self.interfaces.iter().filter(|name| snapshot.link(name).is_some()).cloned().collect();
+    /// Builds the tables. With `may_reuse`, those that are active keep their sets, so that open addresses stay open.
+    fn try_build(&self, existing: &[(Table, bool)], may_reuse: bool) -> Result<(), GateError> {
         let (tables, flags) = (self.mode.tables(), self.mode.table_flags());
-        let reusable = match change(&self.owner, tables, |batch| batch.table(flags)) {
-            Ok(()) => tables,
-            Err(error) if error.refusal_code() == Some(libc::EPERM) => return Err(GateError::Owned),
-            // A table with other flags is replaced.
-            Err(GateError::Refused { .. }) => &[],
-            Err(error) => return Err(error),
-        };
-        let mut existing = Vec::new();
-        for table in listing::existing_tables(&self.owner)? {
-            existing.push((table, listing::chains(&self.owner, table)?));
+        let mut replaced = Vec::new();
+        for &(table, is_active) in existing.iter().filter(|(table, _)| tables.contains(table)) {
+            let is_reused = may_reuse && is_active;
+            if is_reused {
+                change(&self.owner, &[table], |batch| batch.gate_table(flags))?;
+            }
+            replaced.push((table, is_reused.then(|| listing::chains(&self.owner, table)).transpose()?));
         }
         let mut batch = Batch::new(TABLE, self.owner.sequence());
-        for (table @ (family, name), chains) in existing {
+        for ((family, name), chains) in replaced {
             batch.select(family, name);
-            // A table of another mode receives no ticks, and would keep the addresses silent.
-            match reusable.contains(&table) {
-                true => chains.iter().for_each(|chain| batch.delete_chain(chain)),
-                false => batch.delete_table(),
+            match chains {
+                Some(chains) => chains.iter().for_each(|chain| batch.delete_chain(chain)),
+                None => batch.delete_table(),
             }
         }
         for (family, name) in tables {
             batch.select(*family, name);
-            batch.table(flags);
-            batch.gate(&self.addresses, &interfaces, self.lease);
+            batch.gate_table(flags);
+            batch.gate(&self.rules);
+            if self.is_bypassed {
+                batch.bypass();
+            }
         }
         commit(&self.owner, batch)
     }
@@ -389,85 +435,10 @@ pub(super) fn commit(owner: &Netlink, batch: Batch) -> Result<(), GateError> {
 
 /// An interface must answer ARP only for its own addresses: else a second card on the same wire answers for a gated one.
 fn quiet_arp(interface: &str) -> Result<(), String> {
-    let path = format!("/proc/sys/net/ipv4/conf/{interface}/arp_ignore");
-    let now = match std::fs::read_to_string(&path) {
-        Ok(now) => now,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(format!("{path} cannot be read: {error}")),
-    };
-    if now.trim().parse::<u32>().is_ok_and(|level| level >= 1) {
-        return Ok(());
-    }
-    std::fs::write(&path, "1").map_err(|error| {
-        format!(
-            "net.ipv4.conf.{interface}.arp_ignore cannot be set to 1 ({error}): a second interface on the same \
-             network may answer ARP for a virtual IP that must be silent"
-        )
+    sysctl::raise("ipv4", interface, "arp_ignore", 1).map_err(|error| {
+        format!("{error}: a second interface on the same network may answer ARP for a virtual IP that must be silent")
     })
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// R-LEASE-13
-    #[test]
-    #[ignore = "needs root: ./run test"]
-    fn an_unprotected_gate_is_watched_and_put_back() {
-        restores_and_hands_over(GateMode::Monitored, "netdev hearth");
-        restores_and_hands_over(GateMode::Fallback, "inet hearth-gate");
-        restores_and_hands_over(GateMode::Fallback, "arp hearth-gate");
-    }
-
-    /// Harm: a transaction that fails only when it is committed counts as applied.
-    #[test]
-    #[ignore = "needs root: ./run test"]
-    fn the_refusal_of_a_whole_transaction_is_reported() {
-        nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("root, to make a network namespace");
-        let socket = mode::open_socket().unwrap();
-        let mut batch = Batch::new(TABLE, socket.sequence());
-        batch.table(0);
-        let (mut bytes, first, _) = batch.finish();
-        // The last byte of the first message names the subsystem, and there is none with this number.
-        bytes[19] = 200;
-        let refusal = socket.commit(&bytes, first, first).unwrap_err();
-        assert_eq!(refusal.error.raw_os_error(), Some(libc::EINVAL));
-    }
-
-    fn restores_and_hands_over(mode: GateMode, table: &str) {
-        nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("root, to make a network namespace");
-        let run = |command: &str| {
-            let words: Vec<&str> = command.split(' ').collect();
-            assert!(std::process::Command::new(words[0]).args(&words[1..]).status().unwrap().success(), "{command}");
-        };
-        run("ip link set lo up");
-        let (lease, ip) = (Duration::from_millis(400), "10.77.0.50".parse().unwrap());
-        let served = Arc::new(BTreeSet::from([ip]));
-        let mut gate = Gate::open_as(mode::open_socket().unwrap(), mode, lease).unwrap();
-        gate.guard(&[ip], &[]).unwrap();
-        assert!(Gate::is_left());
-        assert_eq!(gate.seen_whole(), Ok(()));
-        run("nft flush ruleset");
-        assert!(gate.tick(&served, &|| lease).is_err());
-        assert!(gate.shut(&[ip]).is_err());
-        let told = gate.seen_whole().unwrap_err();
-        assert!(told.contains("restored"), "{told}");
-        assert_eq!(gate.tick(&served, &|| lease).unwrap(), Ticked::For(lease * 15 / 16));
-        assert_eq!(gate.seen_whole(), Ok(()));
-        run(&format!("nft delete chain {table} tick"));
-        assert!(gate.seen_whole().unwrap_err().contains("restored"));
-        run(&format!("nft add element {table} leased4 {{ 10.77.0.51 }}"));
-        assert!(gate.seen_whole().unwrap_err().contains("restored"));
-        run("nft add table inet hearth");
-        assert_eq!(gate.seen_whole(), Ok(()));
-
-        // A newer daemon that can protect the table replaces it.
-        let mut newer = Gate::open(lease).unwrap();
-        assert!(newer.guard(&[ip], &[]).unwrap().built);
-        assert_eq!(newer.tick(&served, &|| lease).unwrap(), Ticked::For(lease * 15 / 16));
-        assert_eq!(listing::existing_tables(&newer.owner).unwrap(), newer.mode.tables());
-        assert!(gate.guard(&[ip], &[]).is_err());
-        newer.close().unwrap();
-        run("nft delete table inet hearth");
-    }
-}
+mod tests;

@@ -1,5 +1,6 @@
 //! What this daemon did to addresses, so that the watch can tell it from what others do.
 
+use crate::ScopedIp;
 use crate::link::Link;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -33,6 +34,9 @@ pub(crate) struct HeldAddress {
     /// The node's own IPv4 address and prefix length on the same interface, if its network overlaps this one without being
     /// equal. The address is then added without the kernel's route, which would make it the source for that network.
     pub overlapping: Option<(IpAddr, u8)>,
+    /// True on a virtual MAC, where `overlapping` is an address of the parent. The kernel's route is omitted, because
+    /// it would take the node's own traffic away from the parent.
+    pub is_on_virtual_mac: bool,
     /// It takes precedence over one of the node's own addresses, and the next renewal will add it again.
     pub misplaced: bool,
     /// Clients reach it by a route that a routing daemon announces for as long as the address exists.
@@ -51,6 +55,7 @@ impl HeldAddress {
             lost: false,
             changed: false,
             overlapping: None,
+            is_on_virtual_mac: false,
             misplaced: false,
             is_routed: !link.has_neighbours(),
         }
@@ -82,10 +87,19 @@ impl HeldAddress {
     }
 }
 
+/// Returns the entry for `ip` on the interface with that index.
+pub(crate) fn entry_on(
+    all: &mut BTreeMap<ScopedIp, HeldAddress>,
+    ip: IpAddr,
+    index: u32,
+) -> Option<(ScopedIp, &mut HeldAddress)> {
+    all.range_mut(ScopedIp::all(ip)).find(|(_, held)| held.index == index).map(|(key, held)| (*key, held))
+}
+
 /// The addresses that are ours now, shared between the agent that changes them and the watch.
 #[derive(Clone, Debug, Default)]
 pub struct Held {
-    all: Arc<Mutex<BTreeMap<IpAddr, HeldAddress>>>,
+    all: Arc<Mutex<BTreeMap<ScopedIp, HeldAddress>>>,
     changes: Arc<AtomicU64>,
     /// The netlink socket that renews their lifetimes and does nothing else.
     pub(crate) renewals: Option<u32>,
@@ -99,12 +113,12 @@ impl Held {
     }
 
     /// All of them, to be read.
-    pub(crate) fn lock(&self) -> impl Deref<Target = BTreeMap<IpAddr, HeldAddress>> {
+    pub(crate) fn lock(&self) -> impl Deref<Target = BTreeMap<ScopedIp, HeldAddress>> {
         self.guard()
     }
 
     /// All of them, to be changed.
-    pub(crate) fn change(&self) -> MutexGuard<'_, BTreeMap<IpAddr, HeldAddress>> {
+    pub(crate) fn change(&self) -> MutexGuard<'_, BTreeMap<ScopedIp, HeldAddress>> {
         let all = self.guard();
         self.changes.fetch_add(1, Ordering::Relaxed);
         all
@@ -116,14 +130,14 @@ impl Held {
     }
 
     /// All of them, for a renewal: that is no change which another renewal must know.
-    pub(crate) fn guard(&self) -> MutexGuard<'_, BTreeMap<IpAddr, HeldAddress>> {
+    pub(crate) fn guard(&self) -> MutexGuard<'_, BTreeMap<ScopedIp, HeldAddress>> {
         // The map is whole between any two statements, so a panic elsewhere spoils nothing.
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Addresses that this daemon holds, whether or not somebody removed them meanwhile.
     pub fn addresses(&self) -> Vec<IpAddr> {
-        self.lock().keys().copied().collect()
+        self.lock().keys().map(|it| it.ip).collect()
     }
 }
 

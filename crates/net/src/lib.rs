@@ -1,7 +1,7 @@
 //! Virtual IPs: netlink, the address gate, announcements, address probes and ICMP.
 //!
 //! The crate uses its own sockets to talk to the kernel. It starts no program, and writes no file except the interface
-//! settings that R-LEASE-11 and R-LEASE-13 need (`promote_secondaries`, `arp_ignore`). Its functions make short system
+//! settings that R-LEASE-11, R-LEASE-13 and R-LEASE-16 need. Its functions make short system
 //! calls and may be called from any thread. Only [`watch`] needs a tokio runtime, and only [`ask`] has a thread of its
 //! own.
 #![deny(unsafe_code)]
@@ -23,8 +23,10 @@ mod onlink;
 mod packet;
 mod relay;
 mod rules;
+mod scoped;
 mod source;
 mod sys;
+mod sysctl;
 
 pub use address::AddressAgent;
 pub use announce::{Announcer, BURST};
@@ -38,6 +40,8 @@ pub use mirror::Mirror;
 pub(crate) use netlink::Netlink as Socket;
 pub use packet::checksum;
 pub use relay::Relay;
+pub use rules::saved::{FULLNAT_PREFIX, identifier, remove_saved_tables};
 pub use rules::{Cut, PortGuard, octets};
+pub use scoped::ScopedIp;
 pub use source::SourceSelector;
 pub use watch::{Loss, NetEvent, Watch};

@@ -1,6 +1,7 @@
 //! Interfaces and addresses of this machine, as the kernel lists them.
 
 use super::netlink::{Attributes, Netlink, Received, text, u16_at, u32_at};
+use crate::ScopedIp;
 use hearth_types::AddressSpec;
 use nix::sys::socket::SockProtocol;
 use std::collections::BTreeMap;
@@ -269,11 +270,29 @@ impl Snapshot {
     }
 
     /// Where that address is now; more than one entry only if somebody configured it twice.
-    pub fn holders(&self, ip: IpAddr) -> impl Iterator<Item = (&Address, &Link)> {
+    pub fn holders<T: Into<ScopedIp>>(&self, ip: T) -> impl Iterator<Item = (&Address, &Link)> + use<'_, T> {
+        let wanted: ScopedIp = ip.into();
         self.addresses
             .iter()
-            .filter(move |address| address.ip == ip)
+            .filter(move |address| address.ip == wanted.ip)
             .filter_map(|address| Some((address, self.links.get(&address.index)?)))
+            .filter(move |(_, link)| wanted.includes(&link.name))
+    }
+
+    /// Returns the parent of a macvlan interface, if it is in this network namespace.
+    pub(crate) fn macvlan_parent(&self, link: &Link) -> Option<&Link> {
+        let is_macvlan = link.kind.as_deref() == Some("macvlan") && !link.lower_elsewhere;
+        self.links.get(&link.lower.filter(|_| is_macvlan)?)
+    }
+
+    /// Returns the MAC addresses from which this node can respond to an address probe. A virtual MAC without addresses is
+    /// left out, because a response from that MAC address comes from the node that is using it.
+    pub(crate) fn responding_macs(&self) -> impl Iterator<Item = [u8; 6]> {
+        let has_address = |link: &Link| self.addresses.iter().any(|address| address.index == link.index);
+        self.links
+            .values()
+            .filter(move |link| self.macvlan_parent(link).is_none() || has_address(link))
+            .filter_map(Link::mac)
     }
 
     /// Interfaces on which the gate stands: all that can carry an address, not lo, not ports of a bridge or bond
@@ -296,7 +315,8 @@ impl Snapshot {
         });
         if let Some(name) = &spec.interface {
             let link = self.link(name).ok_or_else(|| format!("this node has no interface {name}"))?;
-            let inside = networks.filter(|known| known.index == link.index).map(|known| known.prefix).max();
+            let longest = |link: &Link| networks.clone().filter(|it| it.index == link.index).map(|it| it.prefix).max();
+            let inside = longest(link).or_else(|| longest(self.macvlan_parent(link)?));
             let prefix = spec.prefix.or(inside).ok_or_else(|| {
                 format!("no network of {name} contains {}: write the prefix, as in {}/24/{name}", spec.ip, spec.ip)
             })?;

@@ -222,7 +222,14 @@ impl Netlink {
 
     /// Sends what was built, without waiting.
     pub fn send(&self, request: &[u8]) -> io::Result<()> {
-        let sent = send(self.fd.as_raw_fd(), request, MsgFlags::empty())?;
+        let sent = match send(self.fd.as_raw_fd(), request, MsgFlags::empty()) {
+            // A transaction must fit into the send buffer, and the gate of a node with hundreds of interfaces does not.
+            Err(Errno::EMSGSIZE) => {
+                setsockopt(&self.fd, sockopt::SndBufForce, &request.len())?;
+                send(self.fd.as_raw_fd(), request, MsgFlags::empty())?
+            }
+            result => result?,
+        };
         if sent != request.len() {
             return Err(io::Error::other("the kernel accepted only part of a netlink request"));
         }

@@ -4,7 +4,7 @@
 //! had made, and the node would lose its neighbours with the address. For IPv4 the kernel's route would name the virtual IP as
 //! its source. This route counts only where there is no other.
 
-use super::netlink::{ACK, Builder, CREATE, Netlink, REPLACE, REQUEST};
+use super::netlink::{ACK, APPEND, Builder, CREATE, Netlink, REPLACE, REQUEST};
 use crate::link::{Address, network};
 use crate::rules::octets;
 use std::io;
@@ -17,7 +17,12 @@ const METRIC: u32 = 4096;
 
 /// Makes the route to the network of `address`, if it is not there. `source` is its preferred source address.
 pub(super) fn add(netlink: &Netlink, address: &Address, source: Option<IpAddr>) -> io::Result<()> {
-    request(netlink, libc::RTM_NEWROUTE, CREATE | REPLACE, address, source)
+    // Replacing is needed only to change the source. It would also remove the route to the same network on another interface.
+    let flags = if source.is_some() { REPLACE } else { APPEND };
+    match request(netlink, libc::RTM_NEWROUTE, CREATE | flags, address, source) {
+        Err(error) if error.raw_os_error() == Some(libc::EEXIST) => Ok(()),
+        other => other,
+    }
 }
 
 /// Removes the route. Succeeds if the route does not exist.

@@ -153,10 +153,14 @@ pub fn solicitation(hardware: [u8; 6], sender: Ipv6Addr, target: Ipv6Addr) -> Ve
 }
 
 /// An unsolicited neighbour advertisement to all nodes that replaces what they know (override).
-pub fn advertisement(hardware: [u8; 6], target: Ipv6Addr) -> Vec<u8> {
+///
+/// A router must set `is_router`, or hosts remove their default routes through `target` (RFC 4861, section 7.2.5).
+pub fn advertisement(hardware: [u8; 6], target: Ipv6Addr, is_router: bool) -> Vec<u8> {
+    const ROUTER: u8 = 0x80;
     const OVERRIDE: u8 = 0x20;
     const TARGET_LINK_LAYER: u8 = 2;
-    let mut body = vec![ADVERTISEMENT, 0, 0, 0, OVERRIDE, 0, 0, 0];
+    let flags = if is_router { ROUTER | OVERRIDE } else { OVERRIDE };
+    let mut body = vec![ADVERTISEMENT, 0, 0, 0, flags, 0, 0, 0];
     body.extend_from_slice(&target.octets());
     body.extend_from_slice(&[TARGET_LINK_LAYER, 1]);
     body.extend_from_slice(&hardware);
@@ -200,24 +204,22 @@ pub fn checksum(bytes: &[u8]) -> u16 {
     !(sum as u16)
 }
 
-/// The packet that renews the right to answer in the gate: it holds nothing but its number, and never leaves the loopback
+/// Returns the packet that renews the gate. Its source address is the number of the tick, and it never leaves the loopback
 /// interface.
 pub fn tick(number: u32) -> Vec<u8> {
     const NOTHING_FOLLOWS: u8 = 59;
     let mut frame = ethernet([0; 6], [0; 6], IPV4);
-    frame.extend_from_slice(&[0x45, 0, 0, 24, 0, 0, 0, 0, 1, NOTHING_FOLLOWS, 0, 0, 127, 0, 0, 1, 127, 0, 0, 1]);
+    frame.extend_from_slice(&[0x45, 0, 0, 20, 0, 0, 0, 0, 1, NOTHING_FOLLOWS, 0, 0]);
+    frame.extend_from_slice(&number.to_ne_bytes());
+    frame.extend_from_slice(&Ipv4Addr::LOCALHOST.octets());
     let sum = checksum(&frame[14..34]);
     frame[24..26].copy_from_slice(&sum.to_be_bytes());
-    frame.extend_from_slice(&number.to_ne_bytes());
     frame
 }
 
-/// Returns the ARP counterpart of [`tick`]. The number has the same offset, which lies in the target's hardware address. The
-/// operation is 0, so the kernel ignores the packet if no rule drops it.
+/// Returns the ARP counterpart of [`tick`]. The operation is 0, so the kernel ignores the packet if no rule drops it.
 pub fn arp_tick(number: u32) -> Vec<u8> {
-    let mut frame = arp(0, [0; 6], Ipv4Addr::LOCALHOST, Ipv4Addr::LOCALHOST);
-    frame[34..38].copy_from_slice(&number.to_ne_bytes());
-    frame
+    arp(0, [0; 6], number.to_ne_bytes().into(), Ipv4Addr::LOCALHOST)
 }
 
 /// Returns a socket for replies. Of IP it receives only echo replies and neighbour advertisements, so that a busy interface
@@ -256,7 +258,7 @@ mod tests {
         assert_eq!(arp_reply(&reply), Some((ip.into(), mac)));
         assert_eq!(arp_reply(&arp(ARP_REQUEST, mac, ip, ip)), None);
         let target: Ipv6Addr = "fd00::50".parse().unwrap();
-        let advert = advertisement(mac, target);
+        let advert = advertisement(mac, target, false);
         assert_eq!(advertised(&advert), Some((target.into(), mac)));
         assert_eq!(advertised(&solicitation(mac, Ipv6Addr::UNSPECIFIED, target)), None);
         for length in 0..42 {

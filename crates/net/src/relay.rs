@@ -12,7 +12,7 @@ use super::netlink::Netlink;
 use super::packet::{self, ARP, IPV4, IPV6};
 use super::rules::relay::{GIVEN, OTHER_HOST, TABLE};
 use super::rules::{Batch, NETDEV, owned};
-use crate::sys;
+use crate::{ScopedIp, sys};
 pub(super) use handover::Handover;
 use handover::Place;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -115,6 +115,8 @@ struct Given {
     index: u32,
     /// Ours, to which its requests still come.
     hardware: Hardware,
+    /// The source of forwarded requests. It differs from `hardware` if that is a virtual MAC, which the next owner has too.
+    sender: Hardware,
     /// Who announced it last, before it was known whether that is a machine of the cluster.
     claimed: Option<Hardware>,
     next: Option<Hardware>,
@@ -212,12 +214,16 @@ impl Desk {
                     free.insert(ear(place.index, protocol).map_err(refused)?);
                 }
             }
+            if place.sender != place.hardware {
+                sys::accept_mac(&self.ears[&(place.index, ARP)], place.index, place.hardware).map_err(refused)?;
+            }
             interfaces.insert(place.interface.clone());
         }
         let ips: Vec<IpAddr> = leaving.keys().copied().collect();
+        let elements: Vec<ScopedIp> = ips.iter().map(|ip| (*ip).into()).collect();
         let extend = |batch: &mut Batch| {
             interfaces.difference(&self.interfaces).for_each(|interface| batch.relay_on(interface));
-            batch.put_in(GIVEN, &ips);
+            batch.put_in(GIVEN, &elements);
         };
         let result = if self.interfaces.is_empty() {
             owned::create(&self.netlink, NETDEV, TABLE, |batch| {
@@ -225,7 +231,7 @@ impl Desk {
                 extend(batch);
             })
         } else {
-            let mut batch = Batch::new(TABLE, self.netlink.sequence());
+            let mut batch = owned::batch(&self.netlink, NETDEV, TABLE);
             extend(&mut batch);
             commit(&self.netlink, batch)
         };
@@ -233,11 +239,11 @@ impl Desk {
         self.interfaces = interfaces;
         let mut calls = BTreeSet::new();
         for (ip, (place, until)) in leaving {
-            let Place { index, hardware, .. } = place;
+            let Place { index, hardware, sender, .. } = place;
             self.hardware.extend(place.machines.into_iter().map(|machine| (machine, BTreeSet::new())));
             calls.extend(place.calls.into_iter().map(|(protocol, frame)| (index, protocol, frame)));
             let (claimed, next, waiting) = (None, None, VecDeque::new());
-            self.given.insert(ip, Given { until, index, hardware, claimed, next, waiting });
+            self.given.insert(ip, Given { until, index, hardware, sender, claimed, next, waiting });
         }
         for (index, protocol, frame) in calls {
             self.send((index, protocol), &[&[0; OFFLOADS], &frame[..]].concat());
@@ -248,8 +254,8 @@ impl Desk {
     fn take_back(&mut self, ip: IpAddr) {
         let Some(given) = self.given.remove(&ip) else { return };
         self.waiting -= given.waiting.iter().map(|request| request.bytes.len()).sum::<usize>();
-        let mut batch = Batch::new(TABLE, self.netlink.sequence());
-        batch.take_out(GIVEN, &[ip]);
+        let mut batch = owned::batch(&self.netlink, NETDEV, TABLE);
+        batch.take_out(GIVEN, &[ip.into()]);
         if let Err(error) = commit(&self.netlink, batch) {
             tracing::debug!("{error}");
             self.remove_table();
@@ -259,9 +265,7 @@ impl Desk {
     fn remove_table(&mut self) {
         match owned::remove(&self.netlink, NETDEV, TABLE) {
             Ok(()) => self.interfaces.clear(),
-            Err(error) => tracing::warn!(
-                "cannot remove an nftables table; run `nft delete table netdev {TABLE}` by hand: {error}"
-            ),
+            Err(error) => tracing::warn!("cannot remove the nftables table {TABLE}: {error}"),
         }
     }
 
@@ -314,7 +318,7 @@ impl Desk {
         }
         let waiting = Waiting { at: Instant::now(), protocol, bytes: bytes.to_vec() };
         if let Some(next) = given.next {
-            let own = given.hardware;
+            let own = given.sender;
             self.pass_on((index, own, next), waiting);
         } else if self.waiting + bytes.len() <= ROOM {
             self.waiting += bytes.len();
@@ -327,14 +331,15 @@ impl Desk {
         if let Some(known) = self.hardware.get_mut(&ip).filter(|known| known.len() < 2) {
             known.insert(hardware);
         } else if let Some(given) = self.given.get_mut(&ip).filter(|given| given.index == index) {
-            given.claimed = Some(hardware).filter(|hardware| *hardware != given.hardware);
+            given.claimed = Some(hardware).filter(|hardware| *hardware != given.sender);
         }
         let is_a_machine_s = |hardware: &Hardware| self.hardware.values().any(|known| known.iter().eq([hardware]));
         let mut ready = Vec::new();
         for given in self.given.values_mut() {
-            if let Some(next) = given.claimed.take_if(|claimed| is_a_machine_s(claimed)) {
+            // Forwarding to the virtual MAC keeps the client's destination, so the announcement needs no verification.
+            if let Some(next) = given.claimed.take_if(|claimed| *claimed == given.hardware || is_a_machine_s(claimed)) {
                 given.next = Some(next);
-                ready.push(((given.index, given.hardware, next), std::mem::take(&mut given.waiting)));
+                ready.push(((given.index, given.sender, next), std::mem::take(&mut given.waiting)));
             }
         }
         for (way, waiting) in ready {

@@ -5,6 +5,7 @@
 //! by its protocol number, which Linux stores from version 5.18 on. Without that number, a short lifetime makes an address
 //! suspect, and a long-lived address of the same network replaces it.
 
+use crate::ScopedIp;
 use crate::address::is_a_daemons;
 use crate::link::{Address, Snapshot, contains};
 use crate::onlink::MADE_BY_US;
@@ -111,7 +112,8 @@ fn own_source(
 ) -> io::Result<Option<(Address, bool)>> {
     let is_virtual = |address: &Address| address.made_by == Some(MADE_BY_US);
     let is_ready = |own: &Address| own.flags & (libc::IFA_F_TENTATIVE | libc::IFA_F_DADFAILED) == 0;
-    let holders = || snapshot.holders(preferred).map(|(address, _)| address);
+    let scoped = interface.map_or(preferred.into(), |name| ScopedIp::on(preferred, name));
+    let holders = || snapshot.holders(scoped).map(|(address, _)| address);
     let Some(virtual_ip) = holders().find(|address| is_virtual(address)) else {
         let Some(unmarked) = holders().next() else { return Ok(None) };
         let is_better = |own: &&Address| {
@@ -128,7 +130,9 @@ fn own_source(
     };
     let candidates = snapshot.addresses.iter().filter(is_usable);
     // A real server has the virtual IP on lo as well.
-    let candidates = candidates.filter(|own| !snapshot.holders(own.ip).any(|(address, _)| is_virtual(address)));
+    let is_copy = |own: &Address, other: &Address| !is_link_local(own.ip) || own.index == other.index;
+    let candidates =
+        candidates.filter(|own| !snapshot.holders(own.ip).any(|(it, _)| is_copy(own, it) && is_virtual(it)));
     let rank = |own: &&Address| {
         let other_scope = is_link_local(own.ip) != is_link_local(preferred);
         (other_scope, own.index != index, !contains(own, destination), own.flags & libc::IFA_F_DEPRECATED != 0)

@@ -39,6 +39,22 @@ pub(crate) fn with_offloads(socket: &socket2::Socket) -> std::io::Result<()> {
     if result == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()) }
 }
 
+/// Makes an interface accept frames for another MAC address until the packet socket is closed.
+pub(crate) fn accept_mac(socket: &socket2::Socket, index: u32, mac: [u8; 6]) -> std::io::Result<()> {
+    let mut request = libc::packet_mreq {
+        mr_ifindex: index as libc::c_int,
+        mr_type: libc::PACKET_MR_UNICAST as u16,
+        mr_alen: mac.len() as u16,
+        mr_address: [0; 8],
+    };
+    request.mr_address[..mac.len()].copy_from_slice(&mac);
+    let (option, length) = (libc::PACKET_ADD_MEMBERSHIP, size_of::<libc::packet_mreq>() as libc::socklen_t);
+    // SAFETY: the kernel reads one structure of that length, which lives through the call; the descriptor is open.
+    let result =
+        unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_PACKET, option, (&raw const request).cast(), length) };
+    if result == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()) }
+}
+
 /// Lets tokio wait for a netlink socket.
 pub(crate) fn registered(socket: crate::Socket) -> std::io::Result<AsyncFd<crate::Socket>> {
     // SAFETY: the socket owns its descriptor, always names the same one, and lives as long as its registration.

@@ -1,9 +1,10 @@
 //! What happens to interfaces and addresses, as the kernel tells it (R-MEM-7, R-TAKE-7).
 
 use super::carrier::Carrier;
-use super::held::Held;
+use super::held::{Held, entry_on};
 use super::link::{Address, Link, Snapshot};
 use super::netlink::{Netlink, Received};
+use crate::ScopedIp;
 use crate::sys::registered;
 use nix::sys::socket::SockProtocol;
 use std::collections::BTreeMap;
@@ -15,6 +16,8 @@ use tokio::sync::mpsc;
 
 /// Links, IPv4 addresses, IPv6 addresses.
 pub(super) const GROUPS: u32 = 0x1 | 0x10 | 0x100;
+/// The groups for changes of interface settings, `RTNLGRP_IPV4_NETCONF` and `RTNLGRP_IPV6_NETCONF`.
+const SETTINGS_GROUPS: u32 = 1 << 23 | 1 << 24;
 /// Events that the reader has not taken yet; beyond this the watch waits and the kernel's own buffer fills.
 const QUEUE: usize = 1024;
 
@@ -44,17 +47,25 @@ pub enum NetEvent {
     Interfaces,
     /// Addresses of this machine changed, by whomever: look again on which interface each address is served.
     Addresses,
+    /// A setting such as `rp_filter` or `forwarding` has changed on some interface.
+    Settings,
+    /// Neighbours must learn again where the addresses of an interface are: its MAC address has changed, or a bond has
+    /// switched to another port.
+    Relocated {
+        /// The name of the interface.
+        interface: String,
+    },
     /// An address that this daemon holds was lost, and this daemon did not do it.
     Lost {
         /// Which.
-        ip: IpAddr,
+        ip: ScopedIp,
         /// How.
         loss: Loss,
     },
     /// Somebody changed the lifetime of an address that this daemon holds.
     LifetimeChanged {
         /// Which.
-        ip: IpAddr,
+        ip: ScopedIp,
     },
     /// The watch has failed and ends; start another one.
     Failed {
@@ -78,7 +89,7 @@ impl Watch {
     /// first events. `held` is that of the [`super::AddressAgent`] whose own changes are not to be reported.
     pub fn start(held: Held) -> io::Result<(Snapshot, mpsc::Receiver<NetEvent>)> {
         // Events are joined before the list is read, so that nothing between is missed.
-        let socket = Netlink::open(SockProtocol::NetlinkRoute, GROUPS)?;
+        let socket = Netlink::open(SockProtocol::NetlinkRoute, GROUPS | SETTINGS_GROUPS)?;
         if let Some(port) = held.renewals {
             socket.ignore(port)?;
         }
@@ -129,6 +140,7 @@ impl Watch {
                 libc::RTM_DELLINK => self.link_gone(message, &mut news),
                 libc::RTM_NEWADDR => self.address_seen(message, &mut news),
                 libc::RTM_DELADDR => self.address_gone(message, &mut news),
+                libc::RTM_NEWNETCONF if !news.contains(&NetEvent::Settings) => news.push(NetEvent::Settings),
                 _ => {}
             }
         }
@@ -142,6 +154,7 @@ impl Watch {
         if old.as_ref().map(key) != Some(key(&link)) {
             news.push(NetEvent::Interfaces);
         }
+        news.extend(old.and_then(|old| relocation(&old, &link)));
         news.extend(self.carrier_news());
     }
 
@@ -160,8 +173,8 @@ impl Watch {
         }
         // What we set ourselves is looked at no more: with hundreds of addresses each look is a long list.
         let is_ours = self.held.setter == Some(message.port);
-        if !is_ours && self.is_news(address.ip, address.index, address.valid) {
-            news.push(NetEvent::LifetimeChanged { ip: address.ip });
+        if !is_ours && let Some(ip) = self.changed_lifetime(address.ip, address.index, address.valid) {
+            news.push(NetEvent::LifetimeChanged { ip });
         }
     }
 
@@ -171,19 +184,19 @@ impl Watch {
         if is_on_lo { NetEvent::Interfaces } else { NetEvent::Addresses }
     }
 
-    /// Whether the lifetime of a held address is another one than we set, which is said once until we set one again. The
+    /// Returns a held address if its lifetime is not the one that was set, once until it is set again. The
     /// event may be older than our last change, so that a difference is judged by what the kernel says now.
-    fn is_news(&self, ip: IpAddr, index: u32, listed: Option<Duration>) -> bool {
+    fn changed_lifetime(&self, ip: IpAddr, index: u32, listed: Option<Duration>) -> Option<ScopedIp> {
         let mut all = self.held.change();
-        let Some(held) = all.get_mut(&ip).filter(|held| held.index == index && !held.changed) else { return false };
+        let (key, held) = entry_on(&mut all, ip, index).filter(|(_, held)| !held.changed)?;
         if held.agrees(listed, Instant::now()) {
-            return false;
+            return None;
         }
-        let Ok(snapshot) = Snapshot::read() else { return true };
+        let Ok(snapshot) = Snapshot::read() else { return Some(key) };
         let now = Instant::now();
         let differs = |a: &Address| (a.index, a.ip, a.prefix) == (index, ip, held.prefix) && !held.agrees(a.valid, now);
         held.changed = snapshot.addresses.iter().any(differs);
-        held.changed
+        held.changed.then_some(key)
     }
 
     fn address_gone(&mut self, message: &Received, news: &mut Vec<NetEvent>) {
@@ -197,8 +210,8 @@ impl Watch {
     /// Reports an address that vanished, once, if it is held and was not put back meanwhile.
     fn lost(&mut self, address: &Address, news: &mut Vec<NetEvent>) {
         let mut all = self.held.change();
-        let Some(held) = all.get_mut(&address.ip) else { return };
-        if held.lost || held.index != address.index || held.prefix != address.prefix {
+        let Some((ip, held)) = entry_on(&mut all, address.ip, address.index) else { return };
+        if held.lost || held.prefix != address.prefix {
             return; // Known, or moved by ourselves.
         }
         let loss = match Snapshot::read() {
@@ -208,7 +221,7 @@ impl Watch {
             _ => Loss::Removed,
         };
         held.lost = true;
-        news.push(NetEvent::Lost { ip: address.ip, loss });
+        news.push(NetEvent::Lost { ip, loss });
     }
 
     fn carrier_news(&mut self) -> Vec<NetEvent> {
@@ -231,7 +244,8 @@ impl Watch {
             Err(error) => return vec![NetEvent::Failed { error: error.to_string() }],
         };
         let old = std::mem::replace(&mut self.snapshot, now);
-        let mut news = vec![NetEvent::Interfaces, NetEvent::Addresses];
+        let mut news = vec![NetEvent::Interfaces, NetEvent::Addresses, NetEvent::Settings];
+        news.extend(self.snapshot.links.values().filter_map(|link| relocation(old.links.get(&link.index)?, link)));
         let gone = |was: &&Address| {
             !self.snapshot.addresses.iter().any(|is| (is.index, is.ip, is.prefix) == (was.index, was.ip, was.prefix))
         };
@@ -242,6 +256,11 @@ impl Watch {
         news.extend(self.carrier_news());
         news
     }
+}
+
+fn relocation(old: &Link, new: &Link) -> Option<NetEvent> {
+    let has_moved = old.hardware != new.hardware || (old.active_port != new.active_port && new.active_port.is_some());
+    has_moved.then(|| NetEvent::Relocated { interface: new.name.clone() })
 }
 
 #[cfg(test)]
@@ -306,7 +325,7 @@ mod tests {
             run("addr del 10.77.0.50/24 dev w0");
             run("link set w1 down");
             let news = watch.read_again();
-            assert!(news.contains(&NetEvent::Lost { ip, loss: Loss::Removed }), "{news:?}");
+            assert!(news.contains(&NetEvent::Lost { ip: ip.into(), loss: Loss::Removed }), "{news:?}");
             assert!(news.contains(&NetEvent::Carrier { interface: "w0".into(), carrier: Carrier::Down }), "{news:?}");
         });
     }

@@ -89,6 +89,10 @@ pub fn run(
     let agent = Arc::new(AddressAgent::new().map_err(machine("addresses cannot be managed (netlink)"))?);
     if has_predecessor {
         agent.inherit_unmarked().map_err(machine("addresses cannot be listed (netlink)"))?;
+    } else if let Err(error) = hearth_net::remove_saved_tables() {
+        tracing::warn!(
+            "a saved nftables rule set may have left copies of Hearth's tables (see `nft list tables`): {error}"
+        );
     }
     let (post, mailbox) = mailbox().map_err(machine("cannot create the channel between threads"))?;
     let (orders, ordered) = tokio::sync::mpsc::unbounded_channel();

@@ -77,6 +77,7 @@ pub use deploy::{config_files, random_bytes, with_files};
 pub use fence_timeouts::read_fence_timeouts;
 pub use fences::foreseen as foreseen_fences;
 pub use hearth_agents::http;
+pub use hearth_net::address::is_a_daemons;
 pub use hearth_net::{Cut, Gate, GateError, GateMode, Snapshot};
 pub use log::print_error;
 pub use reload::try_new_checks;

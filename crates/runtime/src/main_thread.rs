@@ -394,6 +394,8 @@ fn agents(
     let told = Arc::new(move |resource| post.input(Input::ProcessEnded { resource }));
     let agents =
         Agents::new(scripts(config, folders), addresses.clone()).with_mounts(&config.resources, &config.mounts);
+    let is_native = !System::new(&folders.config).has_virtual_mac_script();
+    let agents = if is_native { agents.with_virtual_macs(addresses.clone()) } else { agents };
     (agents.telling(told), addresses.clone())
 }
 

@@ -1,6 +1,7 @@
 //! What the kernel and the wire say about addresses, what is asked and announced there, and which scripts are missing.
 
 mod lacking;
+mod virtual_macs;
 
 pub(crate) use lacking::missing_agents;
 
@@ -10,7 +11,9 @@ use crate::urgent;
 use hearth_config::{Config, Medium};
 use hearth_controller::{AddressChange, Carrier, ForeignAddress, Input};
 use hearth_net::address::HeartbeatPath;
-use hearth_net::{AddressAgent, Announcer, AskEvent, Asker, Loss, NetEvent, Question, Relay, Snapshot, Watch};
+use hearth_net::{
+    AddressAgent, Announcer, AskEvent, Asker, Loss, NetEvent, Question, Relay, ScopedIp, Snapshot, Watch,
+};
 use hearth_types::{AddressSpec, NodeName, ResourceId, ResourceKind, ResourceSpec};
 use lacking::Lacking;
 use std::collections::BTreeMap;
@@ -19,6 +22,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
+use virtual_macs::VirtualMacs;
 
 /// A watch that failed is started anew after this.
 const AGAIN: Duration = Duration::from_millis(100);
@@ -50,6 +54,9 @@ pub(crate) struct Network {
     asked: Vec<ResourceId>,
     probed: BTreeMap<NodeName, Vec<IpAddr>>,
     lacking: Lacking,
+    virtual_macs: VirtualMacs,
+    /// The errors of the last attempt to restore the settings of virtual MACs.
+    setting_errors: Vec<String>,
 }
 
 impl Network {
@@ -81,11 +88,14 @@ impl Network {
             asked: Vec::new(),
             probed: BTreeMap::new(),
             lacking: Lacking::default(),
+            virtual_macs: VirtualMacs::default(),
+            setting_errors: Vec::new(),
         })
     }
 
     /// Looks for the scripts of these files, and says which this machine lacks.
     pub(crate) fn look_for_scripts(&mut self, config: &Config, system: System) {
+        self.virtual_macs.set_scripted(system.has_virtual_mac_script(), &self.agent);
         self.lacking.follow(config, system, self.post.clone());
     }
 
@@ -121,6 +131,7 @@ impl Network {
             _ => None,
         };
         self.addresses = resources.iter().filter_map(address).collect();
+        self.virtual_macs.set_resources(resources, &self.agent);
         self.homes.retain(|id, _| self.addresses.contains_key(id));
         self.asker.set_in_use(self.addresses.values().map(|address| address.ip).collect());
         self.look_for_homes();
@@ -144,9 +155,12 @@ impl Network {
     }
 
     /// Announces. An address that moved meanwhile is not let out by the gate.
-    pub(crate) fn announce(&self, resources: &[ResourceId], burst: bool) {
+    pub(crate) fn announce(&mut self, resources: &[ResourceId], burst: bool) {
+        // The kernel reports no change of the ARP settings, so the periodic announcement checks them.
+        self.restore_settings();
         for id in resources {
-            let (Some(address), Some(Some(interface))) = (self.addresses.get(id), self.homes.get(id)) else { continue };
+            let (Some(address), Some(Some(home))) = (self.addresses.get(id), self.homes.get(id)) else { continue };
+            let interface = address.interface.as_ref().unwrap_or(home);
             let (announcer, interface, ip) = (self.announcer.clone(), interface.clone(), address.ip);
             tokio::spawn(async move {
                 let result =
@@ -180,6 +194,8 @@ impl Network {
 
     async fn happened(&mut self, event: NetEvent) {
         match event {
+            NetEvent::Carrier { interface, carrier: hearth_net::Carrier::Down }
+                if self.virtual_macs.is_changing(&interface) => {}
             NetEvent::Carrier { interface, carrier } => {
                 let carrier = match carrier {
                     hearth_net::Carrier::Up => Carrier::Up,
@@ -194,6 +210,8 @@ impl Network {
                 self.question();
             }
             NetEvent::Addresses => self.changed = true,
+            NetEvent::Settings => self.restore_settings(),
+            NetEvent::Relocated { interface } => self.announce_on(&interface),
             NetEvent::Lost { ip, loss } => self.changed(
                 ip,
                 match loss {
@@ -207,8 +225,29 @@ impl Network {
         }
     }
 
-    fn changed(&self, ip: IpAddr, change: AddressChange) {
-        for resource in self.addresses.iter().filter(|(_, address)| address.ip == ip).map(|(id, _)| id.clone()) {
+    /// Announces the addresses that this node is serving on an interface, or on a virtual MAC above it (R-TAKE-7).
+    fn announce_on(&mut self, interface: &String) {
+        let is_affected = |(id, address): &(&ResourceId, &AddressSpec)| {
+            let home = self.homes.get(*id).and_then(Option::as_ref);
+            let interfaces = [home, address.interface.as_ref()];
+            interfaces.contains(&Some(interface)) && self.agent.is_serving(address)
+        };
+        let resources: Vec<ResourceId> = self.addresses.iter().filter(is_affected).map(|(id, _)| id.clone()).collect();
+        self.announce(&resources, true);
+    }
+
+    fn restore_settings(&mut self) {
+        let errors = self.agent.restore_virtual_mac_settings();
+        for error in errors.iter().filter(|error| !self.setting_errors.contains(error)) {
+            tracing::warn!("clients may not reach a virtual MAC: {error}");
+        }
+        self.setting_errors = errors;
+    }
+
+    fn changed(&self, ip: ScopedIp, change: AddressChange) {
+        for resource in
+            self.addresses.iter().filter(|(_, address)| ScopedIp::from(*address) == ip).map(|(id, _)| id.clone())
+        {
             self.post.input(Input::AddressChanged { resource, change });
         }
     }
@@ -237,7 +276,8 @@ impl Network {
         self.report_foreign(&snapshot);
         let networks = snapshot.networks();
         for (resource, address) in &self.addresses {
-            let interface = networks.home(address).ok().map(|(link, _)| link.name.clone());
+            let address = self.virtual_macs.on_network(address, &networks, &self.agent);
+            let interface = address.and_then(|address| networks.home(&address).map(|(link, _)| link.name.clone())).ok();
             if self.homes.get(resource) != Some(&interface) {
                 self.homes.insert(resource.clone(), interface.clone());
                 self.post.input(Input::AddressHome { resource: resource.clone(), interface });
@@ -280,8 +320,12 @@ impl Network {
         let (mut questions, networks) = (Vec::new(), snapshot.networks());
         for resource in &self.asked {
             let Some(address) = self.addresses.get(resource) else { continue };
-            match Question::address(Subject::Resource(resource.clone()), address, &networks) {
-                Ok(question) => questions.push(question),
+            let virtual_mac = self.virtual_macs.of(address).map(|it| it.mac);
+            let address = self.virtual_macs.on_network(address, &networks, &self.agent);
+            match address
+                .and_then(|address| Question::address(Subject::Resource(resource.clone()), &address, &networks))
+            {
+                Ok(question) => questions.push(Question { virtual_mac, ..question }),
                 Err(trouble) => self.post.input(Input::WireTrouble { resource: resource.clone(), trouble }),
             }
         }

@@ -18,3 +18,10 @@ pub struct AddressSpec {
     /// Broadcast address (IPv4 only); none: derived from the prefix.
     pub broadcast: Option<IpAddr>,
 }
+
+impl AddressSpec {
+    /// Returns true for an IPv6 link-local address, which is unique only on its interface.
+    pub fn is_link_local(&self) -> bool {
+        matches!(self.ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
+    }
+}

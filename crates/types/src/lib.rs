@@ -24,6 +24,7 @@ pub mod resource;
 pub mod slip;
 pub mod table;
 pub mod time;
+mod virtual_mac;
 
 pub use address::AddressSpec;
 pub use alert::AlertId;
@@ -42,6 +43,7 @@ pub use resource::{
 };
 pub use table::{Roll, Table};
 pub use time::{Timestamp, by_any_clock};
+pub use virtual_mac::VirtualMac;
 
 /// Oldest wire version that this code reads and writes (R-WIRE-6). Every record begins with it, and stays there until all nodes
 /// of the list have joined: release 0.1.0 founds epochs that way, too, so clusters that are upgraded may have it in use.

@@ -67,7 +67,6 @@ fn all_are_executable_and_the_functions_are_not() {
         "IPsrcaddr",
         "MailTo",
         "SendArp",
-        "VirtualMAC",
         // tests/clouds/run tests these five.
         "assigned-aws",
         "assigned-azure",
@@ -328,16 +327,15 @@ impl Drop for Listener {
 
 #[test]
 #[ignore = "needs root: ./run test"]
-fn routes_rules_and_a_virtual_mac_leave_nothing_behind() {
+fn routes_and_rules_leave_nothing_behind() {
     in_own_network(async {
         let site = Site::new();
         assert!(shell("ip addr add 10.77.0.1/24 dev v0 && ip route add default via 10.77.0.254"));
-        let state = || says("ip -4 route show table all; ip rule; ip -o link show type macvlan");
+        let state = || says("ip -4 route show table all; ip rule");
         let before = state();
         goes_round(&site, "IProute", &["default", "via", "10.77.0.9"]).await;
         goes_round(&site, "IProute", &["192.0.2.0/24", "via", "10.77.0.9", "table", "7"]).await;
         goes_round(&site, "IPrule", &["from", "192.0.2.7", "table", "7"]).await;
-        goes_round(&site, "VirtualMAC", &["vmac5", "v0", "00:00:5E:00:01:05"]).await;
         assert_eq!(state(), before);
     });
 }

@@ -143,7 +143,9 @@ fn haresources(nodes: &[Node], clusters: &[Vec<Member<'_>>], extras: &mut Extras
             );
             other.group.item.mark(Verdict::Refused, reason);
         }
-        if let Some((ip, _)) = group.resources.addresses.iter().find(|(ip, _)| !addresses.insert(*ip)) {
+        if let Some((ip, _)) =
+            group.resources.addresses.iter().find(|(ip, device)| !addresses.insert(resources::scoped(*ip, device)))
+        {
             group.item.mark(
                 Verdict::Refused,
                 format!("{ip} also belongs to an instance with another virtual_router_id or sync group"),

@@ -14,6 +14,11 @@ pub(super) fn is_plain(text: &str) -> bool {
         && text.chars().all(|it| it.is_ascii_alphanumeric() || "/._-=:,+@%".contains(it))
 }
 
+/// Returns the identity of an address: a link-local address is a different one on each interface.
+pub(super) fn scoped(ip: IpAddr, device: &str) -> (IpAddr, Option<&str>) {
+    (ip, matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local()).then_some(device))
+}
+
 /// The resources of one instance, in start order.
 #[derive(Default)]
 pub(super) struct Resources {
@@ -38,7 +43,9 @@ pub(super) fn translate(instance: &Item, interface: &str, router_id: u8) -> Reso
     });
     for entry in entries() {
         match address(entry, vmac.as_deref().unwrap_or(interface)) {
-            Ok((ip, ..)) if resources.addresses.iter().any(|(known, _)| *known == ip) => {
+            Ok((ip, device, _))
+                if resources.addresses.iter().any(|(known, on)| scoped(*known, on) == scoped(ip, &device)) =>
+            {
                 entry.mark(Verdict::Dropped, "this address is listed twice");
             }
             Ok((ip, device, word)) => {

@@ -89,7 +89,7 @@ pub(super) fn leave(socket: &Path, config: &Config) -> Outcome {
     let network = system::snapshot()?;
     let addresses = config.resources.resources().filter_map(|(_, spec)| spec.address());
     for (address, link) in
-        addresses.flat_map(|spec| network.holders(spec.ip)).filter(|(address, _)| address.valid.is_some())
+        addresses.flat_map(|spec| network.holders(spec)).filter(|(address, _)| address.valid.is_some())
     {
         // What a dead daemon has left behind is silent, and another node may have it by now.
         let (action, lifetimes): (_, &[&str]) = if is_serving {

@@ -69,7 +69,7 @@ pub(super) fn signal(processes: &[i32], signal: Signal) {
 pub(super) fn release(from: Manager, config: &Config) {
     let Ok(network) = system::snapshot() else { return };
     let addresses = config.resources.resources().filter_map(|(_, spec)| spec.address());
-    for (address, link) in addresses.flat_map(|spec| network.holders(spec.ip)).filter(|(_, link)| !link.is_loopback()) {
+    for (address, link) in addresses.flat_map(|spec| network.holders(spec)).filter(|(_, link)| !link.is_loopback()) {
         let _ =
             system::run(&["ip", "address", "delete", &format!("{}/{}", address.ip, address.prefix), "dev", &link.name]);
     }

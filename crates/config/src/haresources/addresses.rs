@@ -12,7 +12,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr};
 use core::ops::Range;
-use hearth_types::{AddressSpec, AgentClass, ResourceKind};
+use hearth_types::{AddressSpec, AgentClass, GroupSpec, ResourceKind};
 
 /// What people put around and between words.
 pub(super) const SIGNS: [char; 4] = ['"', '\'', ',', ';'];
@@ -51,10 +51,10 @@ impl Reader<'_> {
             let told = warning("network-address", word.span.clone(), title).label("most hosts cannot reach it");
             self.report.push(told.help("write a free address of that network"));
         }
-        let owns = [format!("address:{}", spec.ip)].into();
+        let owns = [self.address_key(&spec)].into();
         match spec.interface.as_deref() {
             _ if !self.is_able => {}
-            Some(name) if self.environment.interface(name).is_none() => {
+            Some(name) if !self.has_interface(name) => {
                 let span = within(word, word.text.rfind(name), name);
                 self.report.push(interface_missing(span, name, self.environment));
             }
@@ -73,6 +73,28 @@ impl Reader<'_> {
             kind: ResourceKind::Address(spec),
             owns,
         })
+    }
+
+    /// Registers the addresses and virtual MACs of haresources before resources.crm is read.
+    pub(crate) fn continue_after(&mut self, groups: &[GroupSpec]) {
+        for resource in groups.iter().flat_map(|group| &group.resources) {
+            self.virtual_macs.extend(resource.virtual_mac());
+            if let Some(address) = resource.address() {
+                self.address_key(address);
+            }
+        }
+    }
+
+    /// Returns the key that makes an address exclusive. A link-local address is exclusive on each interface. Its first use has a
+    /// key without the interface, as in earlier releases: a changed key would restart the address during an upgrade.
+    fn address_key(&mut self, spec: &AddressSpec) -> String {
+        let plain = format!("address:{}", spec.ip);
+        if !spec.is_link_local() {
+            return plain;
+        }
+        let is_first = !self.link_local_keys.keys().any(|(ip, _)| *ip == spec.ip);
+        let key = if is_first { plain } else { format!("{plain}%{}", spec.interface.as_deref().unwrap_or_default()) };
+        self.link_local_keys.entry((spec.ip, spec.interface.clone())).or_insert(key).clone()
     }
 
     /// Reports parts that the real agents reject or that have no effect. Returns `None` if the address could never start.
@@ -113,7 +135,7 @@ impl Reader<'_> {
             }
             _ => {}
         }
-        if spec.interface.is_none() && matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local()) {
+        if spec.interface.is_none() && spec.is_link_local() {
             warn("bad-parameter", format!("{ip} is link-local and cannot start without an interface"), remedy);
         }
         Some(())

@@ -1,7 +1,8 @@
-//! Decides between a built-in load balancer resource and a site's own script of the same name.
+//! Decides between a built-in resource and a site's own script of the same name.
 
 use crate::Environment;
 use alloc::format;
+use hearth_types::VirtualMac;
 
 /// The resources that manage virtual servers. Two of them have the names of Heartbeat's scripts.
 const BALANCERS: &[&str] = &["ldirectord", "LVSSyncDaemonSwap", "balance"];
@@ -9,6 +10,15 @@ const BALANCERS: &[&str] = &["ldirectord", "LVSSyncDaemonSwap", "balance"];
 /// The author's address, which is in the header of ldirectord and of its init script. The built-in resource replaces
 /// these on purpose, so a package that is still installed is not a site's own script.
 const STOCK_SCRIPT: &str = "horms@verge.net.au";
+
+/// A line of the `VirtualMAC` script that release 0.2.0 shipped, and that sites may have copied to resource.d.
+const SHIPPED_VIRTUAL_MAC: &str = "# Creates the interface NAME with its own MAC address on PARENT.";
+
+/// Returns true if a site's own script runs instead of the native `VirtualMAC`.
+pub fn has_virtual_mac_script(environment: &dyn Environment) -> bool {
+    let is_shipped = |path: &str| environment.text(path).is_ok_and(|text| text.contains(SHIPPED_VIRTUAL_MAC));
+    environment.script(VirtualMac::AGENT).is_some_and(|(_, path)| !is_shipped(&path))
+}
 
 /// Returns true if the daemon implements a resource of that name, so that no script needs to be installed.
 pub fn is_built_in(agent: &str) -> bool {

@@ -96,7 +96,7 @@ impl Lease {
         left.map(|spec| spec.id.clone()).collect()
     }
 
-    /// Names the addresses that the gate must hold and whose kernel events matter (R-LEASE-8).
+    /// Names the addresses and virtual MACs that the gate must hold and whose kernel events matter (R-LEASE-8).
     pub(crate) fn guard(&mut self, cluster: &Cluster, resources: &mut Resources, fx: &mut Effects) {
         if !resources.take_guard_change() {
             return;
@@ -110,25 +110,25 @@ impl Lease {
         }
         self.guarded_by = Some((record.model.clone(), record.orphans.clone()));
         let orphans = record.orphans.values();
-        let addresses: Vec<ResourceSpec> = record
+        let specs = record
             .model
             .resources()
             .map(|(_, spec)| spec)
             .chain(orphans)
             .chain(self.inherited_specs())
-            .filter(|spec| spec.address().is_some())
-            .cloned()
-            .collect();
+            .filter(|spec| spec.address().is_some() || spec.virtual_mac().is_some());
         let mut known = BTreeSet::new();
-        let unique: Vec<ResourceSpec> = addresses.into_iter().filter(|spec| known.insert(spec.id.clone())).collect();
-        if unique != *resources.guarded() {
+        let (unique, virtual_macs): (Vec<ResourceSpec>, Vec<ResourceSpec>) =
+            specs.filter(|spec| known.insert(spec.id.clone())).cloned().partition(|spec| spec.address().is_some());
+        if unique != *resources.guarded() || virtual_macs != self.guarded_virtual_macs {
             let given_up = self.lapsed(cluster, resources);
             let before: BTreeSet<&ResourceId> = resources.guarded().iter().map(|spec| &spec.id).collect();
             let new = unique.iter().filter(|spec| !before.contains(&spec.id));
             let adoptable: Vec<ResourceSpec> =
                 new.filter(|spec| may_adopt_address(cluster, spec, resources.probes_done())).cloned().collect();
             resources.set_guarded(unique.clone());
-            fx.out.insert(0, Output::Guard { resources: unique });
+            fx.out.insert(0, Output::Guard { resources: [unique, virtual_macs.clone()].concat() });
+            self.guarded_virtual_macs = virtual_macs;
             if !given_up.is_empty() {
                 fx.out.insert(1, Output::GateShut { resources: given_up });
             }

@@ -100,6 +100,9 @@ pub(crate) struct Lease {
     /// What was named to the gate last follows from these.
     #[serde(skip)]
     guarded_by: Option<(Model, Table<ResourceId, ResourceSpec>)>,
+    /// The virtual MACs that were last named to the gate.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    guarded_virtual_macs: Vec<ResourceSpec>,
     watchdog: Watchdog,
     self_reset: SelfReset,
     fence_slot: FenceSlot,
@@ -203,6 +206,7 @@ impl Lease {
             failures: left.failures,
             noted: None,
             guarded_by: None,
+            guarded_virtual_macs: Vec::new(),
             watchdog: Watchdog::new(device, left.watchdog, left.armed, left.lost),
             self_reset: SelfReset::new(left.self_fence, now),
             fence_slot: FenceSlot::default(),

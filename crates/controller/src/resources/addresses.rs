@@ -36,7 +36,9 @@ impl Resources {
     fn predecessors(&self, cluster: &Cluster, address: &ResourceId) -> Option<Predecessors> {
         let (group, _) = cluster.ledger().record().or(self.shadow.as_ref())?.model.resource(address)?;
         let before = group.resources.iter().take_while(|it| it.id != *address);
-        let scripts = before.filter(|it| it.kind == ResourceKind::Script && !it.is_check());
+        // The interface that counts for a virtual MAC is its parent, which it does not create.
+        let scripts =
+            before.filter(|it| it.kind == ResourceKind::Script && !it.is_check() && it.virtual_mac().is_none());
         let state = |id| match self.executor.local_state(id) {
             LocalState::Stopped => Predecessors::Stopped,
             LocalState::Started => Predecessors::Started,

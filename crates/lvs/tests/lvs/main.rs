@@ -4,3 +4,4 @@ mod checks;
 mod forwarding;
 mod scans;
 mod servers;
+mod translation;

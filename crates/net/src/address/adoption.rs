@@ -1,6 +1,7 @@
 //! Takes over permanent addresses that an operator or another cluster manager added (R-TAKE-14).
 
 use super::AddressAgent;
+use crate::ScopedIp;
 use crate::link::{Address, Snapshot, contains};
 use hearth_types::AddressSpec;
 use std::collections::BTreeMap;
@@ -44,12 +45,12 @@ pub(super) struct Adopted {
 }
 
 impl AddressAgent {
-    pub(super) fn adopted(&self) -> MutexGuard<'_, BTreeMap<IpAddr, Adopted>> {
+    pub(super) fn adopted(&self) -> MutexGuard<'_, BTreeMap<ScopedIp, Adopted>> {
         self.adopted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn is_adopted(&self, address: &Address) -> bool {
-        self.adopted().get(&address.ip).is_some_and(|it| it.index == address.index)
+        self.adopted().range(ScopedIp::all(address.ip)).any(|(_, it)| it.index == address.index)
     }
 
     /// Treats a foreign copy of the address as running from now on, without changing it. Does nothing if there is none.
@@ -69,7 +70,7 @@ impl AddressAgent {
             return Err(format!("it is on {} instead of {}", link.name, home.name));
         }
         super::promote_secondaries(link, spec.ip)?;
-        self.adopted().insert(spec.ip, Adopted { index: address.index, is_gated: false });
+        self.adopted().insert(spec.into(), Adopted { index: address.index, is_gated: false });
         Ok(())
     }
 
@@ -79,12 +80,12 @@ impl AddressAgent {
     }
 
     /// Returns the adopted addresses that the gate must not filter yet.
-    pub fn awaiting_gate(&self) -> Vec<IpAddr> {
+    pub fn awaiting_gate(&self) -> Vec<ScopedIp> {
         self.adopted().iter().filter(|(_, it)| !it.is_gated).map(|(ip, _)| *ip).collect()
     }
 
     /// Notes that the gate is open for these adopted addresses, so that it may begin to filter them.
-    pub fn enter_gate(&self, ips: &[IpAddr]) {
+    pub fn enter_gate(&self, ips: &[ScopedIp]) {
         self.adopted().iter_mut().filter(|(ip, _)| ips.contains(ip)).for_each(|(_, it)| it.is_gated = true);
     }
 }

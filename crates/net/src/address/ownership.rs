@@ -1,12 +1,12 @@
 //! Tells the addresses that hearthd added from those that an operator or another program added.
 
 use super::AddressAgent;
+use crate::ScopedIp;
 use crate::link::{Address, Link, Snapshot};
 use crate::onlink::MADE_BY_US;
 use hearth_types::AddressSpec;
 use std::collections::BTreeSet;
 use std::io;
-use std::net::IpAddr;
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -29,24 +29,26 @@ impl AddressAgent {
     /// The addresses cannot be listed.
     pub fn inherit_unmarked(&self) -> io::Result<()> {
         let snapshot = Snapshot::read()?;
-        self.added().extend(snapshot.addresses.iter().filter(|it| is_a_daemons(it)).map(|address| address.ip));
+        let scoped = |address: &Address| Some(ScopedIp::on(address.ip, &snapshot.links.get(&address.index)?.name));
+        self.added().extend(snapshot.addresses.iter().filter(|it| is_a_daemons(it)).filter_map(scoped));
         Ok(())
     }
 
-    pub(super) fn added(&self) -> MutexGuard<'_, BTreeSet<IpAddr>> {
+    pub(super) fn added(&self) -> MutexGuard<'_, BTreeSet<ScopedIp>> {
         self.added.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns true if this daemon or a previous one added or adopted the address. Any other address is neither taken over nor removed,
     /// because the node could lose its network.
     pub(crate) fn is_ours(&self, address: &Address) -> bool {
-        self.held.lock().get(&address.ip).is_some_and(|held| held.index == address.index)
+        self.held.lock().range(ScopedIp::all(address.ip)).any(|(_, held)| held.index == address.index)
             || self.was_added_by_hearthd(address)
             || self.is_adopted(address)
     }
 
     pub(super) fn was_added_by_hearthd(&self, address: &Address) -> bool {
-        is_a_daemons(address) && (address.made_by.is_some() || self.added().contains(&address.ip))
+        is_a_daemons(address)
+            && (address.made_by.is_some() || self.added().range(ScopedIp::all(address.ip)).next().is_some())
     }
 
     /// Returns a snapshot without the addresses that hearthd added. Searching it for hundreds of addresses takes little time.
@@ -60,7 +62,7 @@ impl AddressAgent {
     /// A permanent address on loopback does not count unless `spec` names that interface: an LVS real server has its virtual
     /// IP there, and keeps it while it is the director (R-LEASE-13).
     pub fn find_foreign<'a>(&self, spec: &AddressSpec, snapshot: &'a Snapshot) -> Option<(&'a Address, &'a Link)> {
-        snapshot.holders(spec.ip).find(|(address, link)| {
+        snapshot.holders(spec).find(|(address, link)| {
             let is_real_server =
                 link.is_loopback() && address.valid.is_none() && spec.interface.as_ref() != Some(&link.name);
             !is_real_server && !self.is_ours(address)
@@ -71,11 +73,11 @@ impl AddressAgent {
     ///
     /// # Errors
     /// The addresses cannot be listed.
-    pub fn the_machines_own(&self, ips: &[IpAddr]) -> io::Result<BTreeSet<IpAddr>> {
+    pub fn the_machines_own(&self, ips: &[ScopedIp]) -> io::Result<BTreeSet<ScopedIp>> {
         let snapshot = Snapshot::read()?;
         let awaiting = self.awaiting_gate();
         let is_own =
-            |ip: &&IpAddr| awaiting.contains(ip) || snapshot.holders(**ip).any(|(address, _)| !self.is_ours(address));
+            |ip: &&ScopedIp| awaiting.contains(ip) || snapshot.holders(**ip).any(|(address, _)| !self.is_ours(address));
         Ok(ips.iter().filter(is_own).copied().collect())
     }
 
@@ -83,9 +85,9 @@ impl AddressAgent {
     ///
     /// # Errors
     /// The addresses cannot be listed.
-    pub fn behind_directors(&self, ips: &BTreeSet<IpAddr>) -> io::Result<BTreeSet<IpAddr>> {
+    pub fn behind_directors(&self, ips: &BTreeSet<ScopedIp>) -> io::Result<BTreeSet<ScopedIp>> {
         let snapshot = Snapshot::read()?;
-        let is_behind = |ip: &&IpAddr| snapshot.holders(**ip).any(|(_, link)| link.is_loopback());
+        let is_behind = |ip: &&ScopedIp| snapshot.holders(**ip).any(|(_, link)| link.is_loopback());
         Ok(ips.iter().filter(is_behind).copied().collect())
     }
 }

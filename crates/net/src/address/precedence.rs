@@ -4,8 +4,8 @@
 //! virtual IP must therefore be listed after the node's own addresses, and must not bring a route that hides theirs.
 
 use super::{AddressAgent, request, set};
-use crate::held::HeldAddress;
-use crate::link::{Address, Snapshot, contains};
+use crate::held::{HeldAddress, entry_on};
+use crate::link::{Address, Link, Snapshot, contains};
 use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -23,23 +23,33 @@ impl AddressAgent {
         };
         let primaries: Vec<&Address> = ours.iter().filter(precedes_own).map(|(_, address)| *address).collect();
         for (_, address) in &ours {
-            let overlapping = overlapping(own.iter().map(|(_, own)| *own), address);
+            let parent = snapshot.links.get(&address.index).and_then(|link| self.parent_of(link, snapshot));
+            let overlapping = overlapping(own.iter().map(|(_, own)| *own), address, parent);
             let has_route = address.flags & libc::IFA_F_NOPREFIXROUTE == 0;
+            let needs_route = overlapping.is_none() && parent.is_none();
             // A secondary address would be promoted in place of its primary.
-            if primaries.iter().any(|primary| shares_network(primary, address)) || has_route == overlapping.is_some() {
+            if primaries.iter().any(|primary| shares_network(primary, address)) || has_route != needs_route {
                 let mut all = self.held.change();
-                let is_same = |held: &&mut HeldAddress| (held.index, held.prefix) == (address.index, address.prefix);
-                if let Some(held) = all.get_mut(&address.ip).filter(is_same) {
-                    (held.misplaced, held.overlapping) = (true, overlapping);
+                let entry = entry_on(&mut all, address.ip, address.index);
+                if let Some((_, held)) = entry.filter(|(_, held)| held.prefix == address.prefix) {
+                    (held.misplaced, held.overlapping, held.is_on_virtual_mac) = (true, overlapping, parent.is_some());
                 }
             }
         }
     }
 
-    /// Returns the value of [`HeldAddress::overlapping`] for an address that is about to be added.
-    pub(super) fn overlapping(&self, snapshot: &Snapshot, ip: IpAddr, prefix: u8, index: u32) -> Option<(IpAddr, u8)> {
-        let own = snapshot.addresses.iter().filter(|own| ip.is_ipv4() && own.index == index && !self.is_ours(own));
-        overlapping(own, &Address::new(index, ip, prefix))
+    /// Returns the value of [`HeldAddress::overlapping`] for an address that is about to be added. `parent` is given if its
+    /// interface is a virtual MAC.
+    pub(super) fn overlapping(
+        &self,
+        snapshot: &Snapshot,
+        address: &Address,
+        parent: Option<&Link>,
+    ) -> Option<(IpAddr, u8)> {
+        let index = parent.map_or(address.index, |parent| parent.index);
+        let is_relevant = address.ip.is_ipv4() || parent.is_some();
+        let own = snapshot.addresses.iter().filter(|own| is_relevant && own.index == index && !self.is_ours(own));
+        overlapping(own, address, parent)
     }
 
     /// Deletes an address and adds it again, which lists it last.
@@ -60,13 +70,18 @@ impl AddressAgent {
     }
 }
 
-/// Returns the address and prefix length of a local network that overlaps the network of `address` without being equal to it.
-fn overlapping<'a>(own: impl Iterator<Item = &'a Address> + Clone, address: &Address) -> Option<(IpAddr, u8)> {
-    if address.prefix == 32 || own.clone().any(|own| shares_network(own, address)) {
+/// Returns the address and prefix length of a local network that overlaps the network of `address`. The network is on `parent`
+/// if that is given. Otherwise it is on the interface of `address`, and an equal network does not count.
+fn overlapping<'a>(
+    own: impl Iterator<Item = &'a Address> + Clone,
+    address: &Address,
+    parent: Option<&Link>,
+) -> Option<(IpAddr, u8)> {
+    if (address.ip.is_ipv4() && address.prefix == 32) || own.clone().any(|own| shares_network(own, address)) {
         return None;
     }
-    let overlaps =
-        |own: &&Address| own.index == address.index && (contains(own, address.ip) || contains(address, own.ip));
+    let index = parent.map_or(address.index, |parent| parent.index);
+    let overlaps = |own: &&Address| own.index == index && (contains(own, address.ip) || contains(address, own.ip));
     own.filter(overlaps).min_by_key(|own| own.prefix).map(|own| (own.ip, own.prefix))
 }
 

@@ -1,11 +1,11 @@
 //! The lifetimes of addresses that are here, renewed for as long as they may answer (R-LEASE-11).
 
-use super::{AddressAgent, broadcast, label, not_too_late, set, unreadable, whole_seconds};
+use super::{AddressAgent, not_too_late, set, unreadable, whole_seconds};
+use crate::ScopedIp;
 use crate::held::HeldAddress;
 use crate::link::Snapshot;
 use hearth_types::{AddressSpec, Timestamp};
 use std::collections::VecDeque;
-use std::net::IpAddr;
 use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ const RENEWED_AT_ONCE: usize = 16;
 /// Addresses by the end of their lifetime; first those that have none of ours.
 #[derive(Debug)]
 pub(super) struct Queue {
-    ends: VecDeque<(Option<Instant>, IpAddr)>,
+    ends: VecDeque<(Option<Instant>, ScopedIp)>,
     /// How often anything else had been changed when it was made.
     changes: u64,
     /// Up to so much before its end a lifetime may wait for a later look.
@@ -33,13 +33,13 @@ impl AddressAgent {
         enough: Duration,
         not_after: Timestamp,
     ) -> Result<(), String> {
-        let is_held = self.held.lock().contains_key(&spec.ip);
+        let is_held = self.held.lock().contains_key(&spec.into());
         if !is_held {
             self.take_over(spec, &Snapshot::read().map_err(unreadable)?)?;
         }
         // Its place in the queue is another one.
         drop(self.held.change());
-        self.renew_held(spec.ip, lifetime, enough, not_after).map(drop)
+        self.renew_held(spec.into(), lifetime, enough, not_after).map(drop)
     }
 
     /// The same with many, where some may be on their way here or away; what went wrong, for people.
@@ -53,18 +53,21 @@ impl AddressAgent {
         let changes = self.held.changes();
         let mut absent = self.absent.lock().unwrap_or_else(PoisonError::into_inner);
         let held = self.held.lock();
-        let is_new = |spec: &&&AddressSpec| !held.contains_key(&spec.ip) && !absent.contains(&spec.ip);
+        let is_new = |spec: &&&AddressSpec| !held.contains_key(&(**spec).into()) && !absent.contains(&(**spec).into());
         let new: Vec<_> = specs.iter().filter(is_new).collect();
         drop(held);
         // Once: what a daemon before this one left is here from the beginning.
         if !new.is_empty()
             && let Ok(snapshot) = Snapshot::read()
         {
-            absent.extend(new.iter().filter(|spec| self.take_over(spec, &snapshot).is_err()).map(|spec| spec.ip));
+            absent.extend(
+                new.iter().filter(|spec| self.take_over(spec, &snapshot).is_err()).map(|spec| ScopedIp::from(**spec)),
+            );
         }
         let held = self.held.lock();
         let end = |it: &HeldAddress| it.valid_until.filter(|_| !it.needs_repair());
-        let mut ends: Vec<_> = specs.iter().filter_map(|spec| Some((end(held.get(&spec.ip)?), spec.ip))).collect();
+        let mut ends: Vec<_> =
+            specs.iter().map(|spec| ScopedIp::from(*spec)).filter_map(|ip| Some((end(held.get(&ip)?), ip))).collect();
         drop(held);
         ends.sort_unstable();
         let mut queue = self.renewed.lock().unwrap_or_else(PoisonError::into_inner);
@@ -117,26 +120,26 @@ impl AddressAgent {
     }
 
     fn take_over(&self, spec: &AddressSpec, snapshot: &Snapshot) -> Result<(), String> {
-        let mut holders = snapshot.holders(spec.ip);
+        let mut holders = snapshot.holders(spec);
         let Some((address, link)) = holders.find(|(it, _)| self.was_added_by_hearthd(it) || self.is_adopted(it)) else {
             return Err(format!("{} is not on any interface here, so its lifetime cannot be renewed", spec.ip));
         };
+        let has_route = address.flags & libc::IFA_F_NOPREFIXROUTE == 0;
         let held = HeldAddress {
-            label: label(spec, link)?,
-            broadcast: broadcast(spec, address.prefix),
+            // An earlier release added addresses on a virtual MAC with the kernel's route.
+            misplaced: has_route && self.parent_of(link, snapshot).is_some(),
             valid_until: address.valid.map(|left| Instant::now() + left),
-            overlapping: self.overlapping(snapshot, spec.ip, address.prefix, address.index),
-            ..HeldAddress::new(link, address.prefix)
+            ..self.describe(spec, link, address.prefix, snapshot)?
         };
         self.reach_neighbours(spec.ip, &held)?;
-        self.held.change().insert(spec.ip, held);
+        self.held.change().insert(spec.into(), held);
         Ok(())
     }
 
     /// When its lifetime ends now; none: it is not held.
     fn renew_held(
         &self,
-        ip: IpAddr,
+        ip: ScopedIp,
         lifetime: Duration,
         enough: Duration,
         not_after: Timestamp,
@@ -150,16 +153,16 @@ impl AddressAgent {
         if held.has_expired(before) {
             return Err(format!("the lifetime of {ip} has expired and can no longer be renewed"));
         }
-        not_too_late(ip, Some(not_after))?;
+        not_too_late(ip.ip, Some(not_after))?;
         let is_moved = std::mem::take(&mut held.misplaced);
         let renewed = match is_moved {
-            true => self.add_again(ip, held, lifetime),
-            false => set(&self.renewals, ip, held, Some(lifetime)),
+            true => self.add_again(ip.ip, held, lifetime),
+            false => set(&self.renewals, ip.ip, held, Some(lifetime)),
         };
         renewed.map_err(|error| format!("the lifetime of {ip} cannot be renewed: {error}"))?;
         (held.valid_until, held.lost, held.changed) = (Some(before + whole_seconds(lifetime)), false, false);
         if is_moved {
-            self.reach_neighbours(ip, held)?;
+            self.reach_neighbours(ip.ip, held)?;
         }
         Ok(held.valid_until)
     }

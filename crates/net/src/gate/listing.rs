@@ -8,10 +8,12 @@ use std::io;
 /// The length of the `nfgenmsg` that precedes the attributes. It includes a counter of all changes to all tables.
 const HEADER: usize = size_of::<TableFamily>();
 
-/// Returns the tables of any mode that exist.
-pub(super) fn existing_tables(socket: &Netlink) -> io::Result<Vec<Table>> {
-    let found = socket.dump(rules::GET_TABLE, &TableFamily::default(), |_| {})?;
-    Ok(TABLES.into_iter().filter(|table| found.iter().any(|message| concerns(message, *table))).collect())
+/// Returns the tables of any mode that exist, each with true if it is active. Copies from a saved rule set are dormant.
+pub(super) fn existing_tables(socket: &Netlink) -> io::Result<Vec<(Table, bool)>> {
+    let found = rules::saved::list_tables(socket)?;
+    let find =
+        |table: Table| Some((table, !found.iter().find(|it| (it.family, it.name.as_str()) == table)?.is_dormant));
+    Ok(TABLES.into_iter().filter_map(find).collect())
 }
 
 /// Returns the names of a table's chains in an order in which they can be deleted: base chains before those they jump to.
@@ -29,7 +31,7 @@ pub(super) fn contents(socket: &Netlink, tables: &[Table]) -> io::Result<Vec<Vec
         for kind in [rules::GET_TABLE, rules::GET_CHAIN, rules::GET_RULE] {
             all.extend(list(socket, table, kind, None)?);
         }
-        for set in [rules::V4.leased, rules::V6.leased] {
+        for set in rules::FAMILIES.map(|family| family.leased) {
             let mut elements = match list(socket, table, rules::GET_ELEMENT, Some(set)) {
                 Err(error) if error.raw_os_error() == Some(libc::ENOENT) => Vec::new(),
                 result => result?,

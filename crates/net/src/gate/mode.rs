@@ -2,27 +2,27 @@
 
 use super::{GateError, commit};
 use crate::netlink::Netlink;
-use crate::rules::{ARP, Batch, INET, NETDEV, OWNER_PERSIST, TABLE, TableFamily, fallback};
+use crate::rules::{
+    ARP, Batch, GateRules, INET, NETDEV, OWNED_TABLE, OWNER_PERSIST, TABLE, TableFamily, fallback, with_supported_sets,
+};
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::socket::SockProtocol;
-use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
 /// The family and name of an nftables table.
 pub(super) type Table = (TableFamily, &'static str);
 
-/// The tables of all modes.
-pub(super) const TABLES: [Table; 3] = [(NETDEV, TABLE), (INET, fallback::TABLE), (ARP, fallback::TABLE)];
+/// The tables of all modes, and the netdev table of earlier releases and saved rule sets.
+pub(super) const TABLES: [Table; 4] =
+    [(NETDEV, OWNED_TABLE), (INET, fallback::TABLE), (ARP, fallback::TABLE), (NETDEV, TABLE)];
 
 /// The form of the address gate that a kernel supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GateMode {
-    /// A netdev table that no other process can change (Linux 6.9).
+    /// A netdev table that no other process can change, and whose interfaces need not exist (Linux 6.16).
     Protected,
-    /// A netdev table that hearthd restores when another process changes it (Linux 5.16).
-    Monitored,
-    /// An inet and an arp table, which are monitored in the same way (Linux 4.18).
+    /// An inet and an arp table, which hearthd restores when another process changes them (Linux 4.18).
     Fallback,
 }
 
@@ -43,41 +43,41 @@ impl GateMode {
     /// Returns the best mode that the kernel accepts.
     pub(super) fn detect(socket: &Netlink, lease: Duration) -> Result<GateMode, GateError> {
         let attempt = |mode: GateMode| mode.try_out(socket, lease).map(|()| mode);
-        attempt(GateMode::Protected).or_else(|_| attempt(GateMode::Monitored)).or_else(|_| attempt(GateMode::Fallback))
+        attempt(GateMode::Protected).or_else(|_| with_supported_sets(|| attempt(GateMode::Fallback)))
     }
 
     /// Describes, for operators, what this mode lacks.
     pub fn limitation(self) -> Option<&'static str> {
         match self {
             GateMode::Protected => None,
-            GateMode::Monitored => Some(
-                "this kernel does not protect the address gate from `nft flush ruleset` (Linux 6.9 or later does); \
-                 hearthd monitors the gate and restores it",
-            ),
             GateMode::Fallback => Some(
-                "this kernel has no netdev egress hook (Linux 5.16 or later has it), so the address gate filters IP and \
-                 ARP instead. A frozen node still falls silent in time, but frames from packet sockets, such as those of \
-                 arping, are not blocked",
+                "on kernels before Linux 6.16, the address gate filters IP and ARP instead of whole interfaces. A frozen \
+                 node still falls silent in time, but frames from packet sockets, such as those of arping, are not \
+                 blocked. hearthd restores the gate after `nft flush ruleset`",
             ),
         }
     }
 
     pub(super) fn tables(self) -> &'static [Table] {
-        if self == GateMode::Fallback { &TABLES[1..] } else { &TABLES[..1] }
+        if self == GateMode::Fallback { &TABLES[1..3] } else { &TABLES[..1] }
     }
 
     pub(super) fn table_flags(self) -> u32 {
         if self == GateMode::Protected { OWNER_PERSIST } else { 0 }
     }
 
-    /// Builds a gate on lo and removes it in the same transaction.
+    /// Builds a gate on a missing interface and removes it in the same transaction.
     fn try_out(self, socket: &Netlink, lease: Duration) -> Result<(), GateError> {
         let name = format!("{TABLE}-try-{}", std::process::id());
         let mut batch = Batch::new(&name, socket.sequence());
         for (family, _) in self.tables() {
             batch.select(*family, &name);
-            batch.table(self.table_flags());
-            batch.gate(&BTreeSet::new(), &BTreeSet::from(["lo".to_owned()]), lease);
+            batch.gate_table(self.table_flags());
+            batch.gate(&GateRules {
+                virtual_macs: ["hearth-missing".to_owned()].into(),
+                lease,
+                ..GateRules::default()
+            });
             batch.delete_table();
         }
         commit(socket, batch).map_err(|error| match error {

@@ -4,7 +4,7 @@ use super::{ANNOUNCED, FRESH, Hardware, Order, Relay, SPAN};
 use crate::address::AddressAgent;
 use crate::ask::speaker;
 use crate::link::{Link, Snapshot};
-use crate::{Question, packet};
+use crate::{Question, ScopedIp, packet};
 use hearth_types::{OpOutcome, OpRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -118,17 +118,26 @@ impl AddressAgent {
     fn place(&self, ip: IpAddr) -> Option<Place> {
         let lists = self.lists().look(ip).ok()?;
         let (_, link) = lists.holders(ip).find(|(address, link)| self.is_ours(address) && !link.is_loopback())?;
+        // The rules match the IP address alone, and would also divert the traffic of another link.
+        if lists.holders(ip).any(|(_, other)| !ScopedIp::on(ip, &link.name).includes(&other.name)) {
+            return None;
+        }
+        let port = self.parent_of(link, &lists).unwrap_or(link);
         let machines = self.handover.machines.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let calls = machines.iter().filter_map(|machine| call(&lists, link, *machine)).collect();
-        Some(Place { index: link.index, interface: link.name.clone(), hardware: link.mac()?, calls, machines })
+        let (hardware, sender) = (link.mac()?, port.mac()?);
+        Some(Place { index: port.index, interface: link.name.clone(), hardware, sender, calls, machines })
     }
 }
 
 /// Where an address was served, and how its neighbours there are known.
 pub(super) struct Place {
+    /// The interface that receives and forwards the requests. For a virtual MAC, which is about to be deleted, it is the parent.
     pub index: u32,
     pub interface: String,
     pub hardware: Hardware,
+    /// The MAC address of `index`.
+    pub sender: Hardware,
     /// Questions to the machines of the cluster on that wire.
     pub calls: Vec<(u16, Vec<u8>)>,
     pub machines: BTreeSet<IpAddr>,

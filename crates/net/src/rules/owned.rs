@@ -1,4 +1,7 @@
 //! Tables that the kernel removes when the socket that created them is closed.
+//!
+//! The name of a table with an owner ends in a blank. nft drops the blank when it loads a saved rule set, and creates a second
+//! table, which ends with that process. With the same name, the kernel would refuse the whole rule set while hearthd is running.
 
 use super::{Batch, OWNER, TableFamily};
 use crate::gate::{GateError, commit};
@@ -8,13 +11,24 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// Whether the kernel has refused the flag `owner`. This is remembered because a refused transaction takes milliseconds.
 static LACKS_OWNERS: AtomicBool = AtomicBool::new(false);
 
+/// Starts a transaction on a table that [`create`] has created.
+pub fn batch(socket: &Netlink, family: TableFamily, name: &str) -> Batch {
+    batch_as(socket, family, name, !LACKS_OWNERS.load(Ordering::Relaxed))
+}
+
+fn batch_as(socket: &Netlink, family: TableFamily, name: &str, is_owned: bool) -> Batch {
+    let name = if is_owned { format!("{name} ") } else { name.to_owned() };
+    let mut batch = Batch::new(&name, socket.sequence());
+    batch.select(family, &name);
+    batch
+}
+
 /// Creates a table that `socket` owns, and lets `fill` add its contents in the same transaction.
 ///
 /// Linux before 5.12 has no table owners. There the table outlives a killed process, and the next call replaces it.
 pub fn create(socket: &Netlink, family: TableFamily, name: &str, fill: impl Fn(&mut Batch)) -> Result<(), GateError> {
     let attempt = |flags: u32| {
-        let mut batch = Batch::new(name, socket.sequence());
-        batch.select(family, name);
+        let mut batch = batch_as(socket, family, name, flags == OWNER);
         if flags != OWNER {
             batch.table(flags);
             batch.delete_table();
@@ -34,10 +48,14 @@ pub fn create(socket: &Netlink, family: TableFamily, name: &str, fill: impl Fn(&
 
 /// Removes a table. It is not an error if a flush of the rule set has removed it already.
 pub fn remove(socket: &Netlink, family: TableFamily, name: &str) -> Result<(), GateError> {
-    let mut batch = Batch::new(name, socket.sequence());
-    batch.select(family, name);
+    let mut batch = batch(socket, family, name);
     batch.delete_table();
-    match commit(socket, batch) {
+    ignore_missing(commit(socket, batch))
+}
+
+/// Treats the removal of a table that does not exist as a success.
+pub fn ignore_missing(result: Result<(), GateError>) -> Result<(), GateError> {
+    match result {
         Err(error) if error.refusal_code() == Some(libc::ENOENT) => Ok(()),
         result => result,
     }

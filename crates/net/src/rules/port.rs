@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! table inet hearth-probe-PORT {              # flags owner: it ends with the process that made it
-//!   set alive { type mark; flags timeout }
+//!   set alive { type mark; flags dynamic,timeout }
 //!   chain in { type filter hook input priority -10;
 //!              iif lo udp dport PORT meta mark MARK update @alive { 1 timeout LIFETIME } drop
 //!              tcp dport PORT 1 != @alive drop }
@@ -11,13 +11,14 @@
 //! ```
 
 use super::rule::TRANSPORT;
-use super::{ALIVE, ALL, Batch, INET, NUMBER, TYPE_MARK, owned};
+use super::{ALIVE, ALL, Batch, INET, MARK_KEY, owned, with_supported_sets};
 use crate::netlink::Netlink;
 use nix::sys::socket::{SockProtocol, setsockopt, sockopt};
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::time::Duration;
 
+pub(super) const PREFIX: &str = "hearth-probe-";
 /// Only a process with `CAP_NET_ADMIN` or `CAP_NET_RAW` can mark a packet, so no other one can keep the port open.
 const MARK: u32 = 0x4b00_0000;
 
@@ -39,14 +40,16 @@ impl PortGuard {
         renewals.set_nonblocking(true)?;
         setsockopt(&renewals, sockopt::Mark, &MARK)?;
         let owner = Netlink::open(SockProtocol::NetlinkNetFilter, 0)?;
-        let table = format!("hearth-probe-{port}");
-        owned::create(&owner, INET, &table, |batch| PortGuard::add_rules(batch, port, lifetime))
-            .map_err(io::Error::other)?;
+        let table = format!("{PREFIX}{port}");
+        with_supported_sets(|| {
+            owned::create(&owner, INET, &table, |batch| PortGuard::add_rules(batch, port, lifetime))
+        })
+        .map_err(io::Error::other)?;
         Ok(PortGuard { owner, table, renewals })
     }
 
     fn add_rules(batch: &mut Batch, port: u16, lifetime: Duration) {
-        batch.set(ALIVE, (TYPE_MARK, NUMBER), true, 1);
+        batch.set(ALIVE, MARK_KEY, true);
         batch.protocol_chain("in", libc::NF_INET_LOCAL_IN, -10);
         for protocol in [libc::IPPROTO_UDP, libc::IPPROTO_TCP] {
             batch.rule("in", "the port", |rule| {
@@ -75,7 +78,7 @@ impl PortGuard {
 impl Drop for PortGuard {
     fn drop(&mut self) {
         if let Err(error) = owned::remove(&self.owner, INET, &self.table) {
-            tracing::warn!("a probe port may stay blocked; run `nft delete table inet {}`: {error}", self.table);
+            tracing::warn!("a probe port may stay blocked, because the nftables table {} remains: {error}", self.table);
         }
     }
 }

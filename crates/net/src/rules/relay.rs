@@ -14,6 +14,7 @@
 //! their end here while the address is here.
 
 use super::rule::{NETWORK, REGISTER, Rule, TRANSPORT, VALUE};
+use super::saved::identifier;
 use super::{Batch, CREATE, Family, INGRESS, InFamily, NEW_SET, SET_NAME, V4, V6};
 
 pub const TABLE: &str = "hearth-relay";
@@ -36,8 +37,8 @@ impl Batch {
                 const TIMEOUT: u32 = 0x10;
                 message.text(SET_NAME, set);
                 message.number(3, TIMEOUT);
-                message.number(4, family.key_type);
-                message.number(5, family.length);
+                message.number(4, family.key.0);
+                message.number(5, family.key.1);
                 message.number(10, id);
                 message.attribute(11, &TIMEOUT_MS.to_be_bytes());
             });
@@ -46,7 +47,7 @@ impl Batch {
 
     /// Its rules for one interface.
     pub fn relay_on(&mut self, interface: &str) {
-        let name = format!("in-{interface}");
+        let name = format!("in-{}", identifier(interface));
         self.chain(&name, Some((INGRESS, PRIORITY, interface)));
         for family in [V4, V6] {
             self.rule(&name, "established connections", |rule| {

@@ -1,6 +1,6 @@
 //! What a rule is made of: expressions of nf_tables, one behind the other, with one register between them.
 
-use super::{ALIVE, ALL, ELEMENT, Family, HEADER, NUMBER, Shut};
+use super::{ALIVE, ALL, ARP, BYPASS, Direction, ELEMENT, Family, INET, Shut, TableFamily, V4};
 use crate::netlink::Builder;
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ pub(super) const TRANSPORT: u32 = 2;
 pub(super) const VALUE: u16 = 1;
 pub(super) const REGISTER: u32 = 1;
 
-/// Expressions of a rule.
-pub(super) struct Rule(pub(super) Builder);
+/// The expressions of a rule, and the family of its table.
+pub(super) struct Rule(pub(super) Builder, pub(super) TableFamily);
 
 impl Rule {
     pub(super) fn expression(&mut self, name: &str, body: impl FnOnce(&mut Builder)) -> &mut Rule {
@@ -33,54 +33,61 @@ impl Rule {
     }
 
     pub(super) fn equals(&mut self, value: &[u8]) -> &mut Rule {
+        self.compare(libc::NFT_CMP_EQ, value)
+    }
+
+    pub(super) fn is_not(&mut self, value: &[u8]) -> &mut Rule {
+        self.compare(libc::NFT_CMP_NEQ, value)
+    }
+
+    fn compare(&mut self, operator: i32, value: &[u8]) -> &mut Rule {
         self.expression("cmp", |data| {
             data.number(1, REGISTER);
-            data.number(2, libc::NFT_CMP_EQ as u32);
+            data.number(2, operator as u32);
             data.nest(3, |inner| inner.attribute(VALUE, value));
         })
     }
 
     /// What is in the register is not `value`, in the bits of `mask`.
     pub(super) fn differs(&mut self, mask: &[u8], value: &[u8]) -> &mut Rule {
+        self.bitwise(mask, &vec![0; mask.len()]).is_not(value)
+    }
+
+    /// Replaces the register with `register & mask ^ xor`.
+    pub(super) fn bitwise(&mut self, mask: &[u8], xor: &[u8]) -> &mut Rule {
         self.expression("bitwise", |data| {
             data.number(1, REGISTER);
             data.number(2, REGISTER);
             data.number(3, mask.len() as u32);
             data.nest(4, |inner| inner.attribute(VALUE, mask));
-            data.nest(5, |inner| inner.attribute(VALUE, &vec![0; mask.len()]));
-        });
-        self.expression("cmp", |data| {
-            data.number(1, REGISTER);
-            data.number(2, libc::NFT_CMP_NEQ as u32);
-            data.nest(3, |inner| inner.attribute(VALUE, value));
+            data.nest(5, |inner| inner.attribute(VALUE, xor));
         })
     }
 
+    /// Matches a network protocol in the form from which nft infers the types of the header fields.
     pub(super) fn protocol(&mut self, ethertype: u16) -> &mut Rule {
-        self.meta(libc::NFT_META_PROTOCOL as u32, &ethertype.to_be_bytes())
+        match self.1 {
+            ARP => self,
+            INET => {
+                let protocol = if ethertype == V4.protocol { libc::NFPROTO_IPV4 } else { libc::NFPROTO_IPV6 };
+                self.meta(libc::NFT_META_NFPROTO as u32, &[protocol as u8])
+            }
+            _ => self.meta(libc::NFT_META_PROTOCOL as u32, &ethertype.to_be_bytes()),
+        }
     }
 
-    /// A packet of ours with that mark; its number is in the register.
-    pub(super) fn marked(&mut self, mark: u32) -> &mut Rule {
-        self.meta(libc::NFT_META_MARK as u32, &mark.to_ne_bytes()).load(NETWORK, HEADER, NUMBER)
-    }
-
+    /// Loads a number. It is computed from the packet's mark, because nft cannot parse a rule that looks up a literal.
     pub(super) fn constant(&mut self, number: u32) -> &mut Rule {
-        self.expression("immediate", |data| {
-            data.number(1, REGISTER);
-            data.nest(2, |inner| inner.attribute(VALUE, &number.to_ne_bytes()));
-        })
-    }
-
-    /// ICMPv6 of that type, also behind extension headers.
-    pub(super) fn icmp6(&mut self, kind: u8) -> &mut Rule {
-        self.meta(libc::NFT_META_L4PROTO as u32, &[libc::IPPROTO_ICMPV6 as u8]);
-        self.load(TRANSPORT, 0, 1).equals(&[kind])
+        self.load_meta(libc::NFT_META_MARK as u32).bitwise(&[0; 4], &number.to_ne_bytes())
     }
 
     pub(super) fn load(&mut self, base: u32, offset: u32, length: u32) -> &mut Rule {
+        self.load_into(REGISTER, base, offset, length)
+    }
+
+    fn load_into(&mut self, register: u32, base: u32, offset: u32, length: u32) -> &mut Rule {
         self.expression("payload", |data| {
-            data.number(1, REGISTER);
+            data.number(1, register);
             data.number(2, base);
             data.number(3, offset);
             data.number(4, length);
@@ -97,13 +104,30 @@ impl Rule {
         })
     }
 
-    /// The address at that place is leased and shut.
-    pub(super) fn shut(&mut self, shut: Shut, family: Family, base: u32, offset: u32) -> &mut Rule {
-        self.load(base, offset, family.length).lookup(family.leased, false);
+    /// Matches if the address at `offset` is leased and closed.
+    pub(super) fn shut(&mut self, shut: Shut, family: Family, direction: Direction, offset: u32) -> &mut Rule {
+        self.load_key(family, direction, offset).lookup(family.leased, false).closed(shut, family, direction, offset)
+    }
+
+    /// Matches if the gate is closed for the packet's key in the sets of `family`.
+    pub(super) fn closed(&mut self, shut: Shut, family: Family, direction: Direction, offset: u32) -> &mut Rule {
         match shut {
-            Shut::Address => self.load(base, offset, family.length).lookup(family.open, true),
+            Shut::Address => self.load_key(family, direction, offset).lookup(family.open, true),
             Shut::All => self.constant(ALL).lookup(ALIVE, true),
+        };
+        self.constant(ALL).lookup(BYPASS, true)
+    }
+
+    /// Loads the interface name, the address at `offset`, or both, as the sets of `family` require.
+    pub(super) fn load_key(&mut self, family: Family, direction: Direction, offset: u32) -> &mut Rule {
+        if family.has_interface {
+            self.load_meta(direction.interface_name);
         }
+        if family.length == 0 {
+            return self;
+        }
+        // A name fills one register, and a lookup reads on into the next one.
+        self.load_into(REGISTER + u32::from(family.has_interface), NETWORK, offset, family.length)
     }
 
     /// The address is one of this machine: a node that routes or bridges must pass the owner's traffic.
@@ -119,13 +143,22 @@ impl Rule {
 
     /// A program of this machine sends it: a rule ends at this question where a packet has no socket.
     pub(super) fn sent_here(&mut self) -> &mut Rule {
-        self.load_meta(libc::NFT_META_SKUID as u32)
+        self.load_meta(libc::NFT_META_SKUID as u32).is_not(&u32::MAX.to_ne_bytes())
     }
 
     pub(super) fn update(&mut self, set: &str, timeout: Duration) -> &mut Rule {
+        self.change_set(libc::NFT_DYNSET_OP_UPDATE, set, timeout)
+    }
+
+    /// Adds an element unless it exists.
+    pub(super) fn insert(&mut self, set: &str, timeout: Duration) -> &mut Rule {
+        self.change_set(libc::NFT_DYNSET_OP_ADD, set, timeout)
+    }
+
+    fn change_set(&mut self, operation: i32, set: &str, timeout: Duration) -> &mut Rule {
         self.expression("dynset", |data| {
             data.text(1, set);
-            data.number(3, libc::NFT_DYNSET_OP_UPDATE as u32);
+            data.number(3, operation as u32);
             data.number(4, REGISTER);
             data.attribute(6, &(timeout.as_millis() as u64).to_be_bytes());
         })

@@ -1,7 +1,7 @@
 //! R-LEASE-8 and R-LEASE-13.
 
 use crate::space::{NEAR, Peer, enter, pair, run};
-use hearth_net::{Gate, GateError, GateMode, Pinger, Snapshot, Ticked};
+use hearth_net::{Gate, GateError, GateMode, Pinger, ScopedIp, Snapshot, Ticked};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -24,8 +24,12 @@ fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
 }
 
-fn served<const N: usize>(addresses: [&str; N]) -> Arc<BTreeSet<IpAddr>> {
-    Arc::new(addresses.into_iter().map(ip).collect())
+pub fn key(text: &str) -> ScopedIp {
+    ip(text).into()
+}
+
+fn served<const N: usize>(addresses: [&str; N]) -> Arc<BTreeSet<ScopedIp>> {
+    Arc::new(addresses.into_iter().map(key).collect())
 }
 
 fn interfaces() -> Vec<String> {
@@ -34,7 +38,7 @@ fn interfaces() -> Vec<String> {
 
 fn gate() -> Gate {
     let mut gate = Gate::open(LEASE).unwrap();
-    let report = gate.guard(&[ip(V4), ip(V6)], &interfaces()).unwrap();
+    let report = gate.guard(&[key(V4), key(V6)], &interfaces()).unwrap();
     assert_eq!(gate.mode() == GateMode::Fallback, std::env::var_os(crate::old_kernel::EXPECT_FALLBACK).is_some());
     assert!(report.built);
     assert_eq!(report.notes, Vec::<String>::new());
@@ -53,7 +57,7 @@ fn serve(peer: &Peer) {
 }
 
 /// Asks every 2 ms for that long; the moments at which the questions were sent that were answered.
-fn ask(address: IpAddr, span: Duration) -> Vec<Instant> {
+pub fn ask(address: IpAddr, span: Duration) -> Vec<Instant> {
     let start = Instant::now();
     ask_while(address, || start.elapsed() < span).0
 }
@@ -101,7 +105,7 @@ fn an_address_answers_until_its_time_ends_and_not_before_the_first_tick() {
 
         let answers = peer.begin(move || ask(address, 3 * LEASE));
         let ticked = Instant::now();
-        assert_eq!(gate.tick(&BTreeSet::from([address]).into(), &|| LEASE).unwrap(), Ticked::For(HOLD));
+        assert_eq!(gate.tick(&BTreeSet::from([address.into()]).into(), &|| LEASE).unwrap(), Ticked::For(HOLD));
         let ticked_at_latest = Instant::now();
         let last = answers.recv().unwrap().into_iter().max().expect("it answers after a tick");
         assert!(last <= ticked_at_latest + HOLD, "{address} answered {:?} after the tick", last - ticked);
@@ -147,7 +151,7 @@ fn a_closed_address_is_not_the_sender_of_arp_requests() {
     crate::space::until("a packet waits for a neighbour", || {
         open(&mut gate) && service.send_to(b"x", "10.77.0.9:9").is_ok()
     });
-    gate.shut(&[ip(V4)]).unwrap();
+    gate.shut(&[key(V4)]).unwrap();
     // The peer learns the sender of any request for its own address.
     peer.there(|| run("ip addr add 10.77.0.9/24 dev far"));
     let has_learned = || peer.there(|| std::fs::read_to_string("/proc/thread-self/net/arp").unwrap().contains(V4));
@@ -178,7 +182,7 @@ fn no_mark_of_a_short_lease_lasts_for_ever() {
     enter();
     let lease = Duration::from_millis(80);
     let mut gate = Gate::open(lease).unwrap();
-    gate.guard(&[ip(V4)], &[]).unwrap();
+    gate.guard(&[key(V4)], &[]).unwrap();
     assert_eq!(gate.tick(&served([V4]), &|| Duration::from_millis(19)).unwrap(), Ticked::Short);
     assert_eq!(
         gate.tick(&served([V4]), &|| Duration::from_millis(20)).unwrap(),
@@ -199,14 +203,14 @@ fn a_machine_that_slept_between_deciding_and_marking_opens_nothing() {
             crate::space::until("the machine goes on", || read.elapsed() > LEASE / 8);
             LEASE
         };
-        assert_eq!(gate.tick(&BTreeSet::from([address]).into(), &sleeps).unwrap(), Ticked::Late);
+        assert_eq!(gate.tick(&BTreeSet::from([address.into()]).into(), &sleeps).unwrap(), Ticked::Late);
         assert_eq!(peer.there(move || ask(address, Duration::from_millis(60))), [], "{address} answers");
 
         // What is open goes on to its end, and no longer.
         let answers = peer.begin(move || ask(address, 3 * LEASE));
-        assert_eq!(gate.tick(&BTreeSet::from([address]).into(), &|| LEASE).unwrap(), Ticked::For(HOLD));
+        assert_eq!(gate.tick(&BTreeSet::from([address.into()]).into(), &|| LEASE).unwrap(), Ticked::For(HOLD));
         let ticked = Instant::now();
-        assert_eq!(gate.tick(&BTreeSet::from([address]).into(), &sleeps).unwrap(), Ticked::Late);
+        assert_eq!(gate.tick(&BTreeSet::from([address.into()]).into(), &sleeps).unwrap(), Ticked::Late);
         let last = answers.recv().unwrap().into_iter().max().expect("it answers after a tick");
         assert!(last <= ticked + HOLD, "{address} answered {:?} after the tick", last - ticked);
     }
@@ -214,7 +218,7 @@ fn a_machine_that_slept_between_deciding_and_marking_opens_nothing() {
 
 fn gate_on_nothing() -> Gate {
     let mut gate = Gate::open(LEASE).unwrap();
-    gate.guard(&[ip(V4)], &[]).unwrap();
+    gate.guard(&[key(V4)], &[]).unwrap();
     gate
 }
 
@@ -228,9 +232,9 @@ fn a_tick_without_a_gate_is_an_error_and_a_shut_address_is_silent_at_once() {
     let mut gate = gate();
     serve(&peer);
     for address in [ip(V4), ip(V6)] {
-        gate.tick(&BTreeSet::from([address]).into(), &|| LEASE).unwrap();
-        gate.shut(&[address]).unwrap();
-        gate.shut(&[address]).unwrap();
+        gate.tick(&BTreeSet::from([address.into()]).into(), &|| LEASE).unwrap();
+        gate.shut(&[address.into()]).unwrap();
+        gate.shut(&[address.into()]).unwrap();
         assert_eq!(peer.there(move || ask(address, Duration::from_millis(100))), []);
     }
     // One mark is for all that are served, and for no other one.
@@ -253,8 +257,11 @@ fn a_flush_of_all_rules_neither_opens_nor_breaks_the_gate() {
     gate.tick(&served([V4]), &|| LEASE).unwrap();
     run("nft flush ruleset");
     assert!(!answers.recv().unwrap().is_empty());
-    let refused = std::process::Command::new("nft").args(["delete", "table", "netdev", "hearth"]).output().unwrap();
-    assert!(!refused.status.success());
+    let listed = crate::space::output("nft --handle list ruleset netdev");
+    let handle = listed.split("# handle ").nth(1).and_then(|rest| rest.split_whitespace().next()).unwrap();
+    let refused =
+        std::process::Command::new("nft").args(["delete", "table", "netdev", "handle", handle]).output().unwrap();
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("not permitted"), "{refused:?}");
     assert_eq!(gate.seen_whole(), Ok(()));
 }
 
@@ -265,7 +272,7 @@ fn the_gate_outlives_its_owner_and_the_next_one_takes_it_over_without_a_gap() {
     let first = gate();
     serve(&peer);
     if first.mode() == GateMode::Protected {
-        assert!(matches!(Gate::open(LEASE).unwrap().guard(&[ip(V4)], &interfaces()), Err(GateError::Owned)));
+        assert!(matches!(Gate::open(LEASE).unwrap().guard(&[key(V4)], &interfaces()), Err(GateError::Owned)));
     }
     // The kernel learns of a dead owner by its closed socket, however it died.
     drop(first);
@@ -287,7 +294,7 @@ fn the_gate_outlives_its_owner_and_the_next_one_takes_it_over_without_a_gap() {
     });
     assert_eq!(ticked, Ticked::For(HOLD));
     let is_open = Instant::now()..began + LEASE / 2;
-    assert!(second.guard(&[ip(V4), ip(V6)], &interfaces()).unwrap().built);
+    assert!(second.guard(&[key(V4), key(V6)], &interfaces()).unwrap().built);
     // What was asked until then has had its time to be answered.
     crate::space::until("the mark is long over", || Instant::now() > is_open.end + LEASE);
     over.store(true, Ordering::Relaxed);
@@ -296,7 +303,7 @@ fn the_gate_outlives_its_owner_and_the_next_one_takes_it_over_without_a_gap() {
     let missing = unanswered.iter().filter(|at| is_open.contains(at)).count();
     assert_eq!(missing, 0, "questions without an answer while the table was taken over");
     assert_eq!(peer.there(|| ask(ip(V6), Duration::from_millis(60))), []);
-    assert!(!second.guard(&[ip(V4), ip(V6)], &interfaces()).unwrap().built, "nothing to do twice");
+    assert!(!second.guard(&[key(V4), key(V6)], &interfaces()).unwrap().built, "nothing to do twice");
 }
 
 #[test]
@@ -310,10 +317,10 @@ fn new_interfaces_get_chains_and_vanished_ones_do_no_harm() {
     assert_eq!(gate.seen_whole(), Ok(()));
     gate.tick(&served([V4]), &|| LEASE).unwrap();
     run("ip link add three type veth peer name four");
-    assert!(gate.guard(&[ip(V4), ip(V6)], &interfaces()).unwrap().built);
+    assert!(gate.guard(&[key(V4), key(V6)], &interfaces()).unwrap().built);
     run("ip link add one type veth peer name two");
-    assert!(gate.guard(&[ip(V4), ip(V6)], &interfaces()).unwrap().built);
-    let listed = std::process::Command::new("nft").args(["list", "table", "netdev", "hearth"]).output().unwrap();
+    assert!(gate.guard(&[key(V4), key(V6)], &interfaces()).unwrap().built);
+    let listed = std::process::Command::new("nft").args(["list", "ruleset", "netdev"]).output().unwrap();
     let listed = String::from_utf8(listed.stdout).unwrap();
     for chain in ["in-one", "out-one", "in-two", "in-three", "out-four", "tick"] {
         assert!(listed.contains(&format!("chain {chain} ")), "{chain} is missing in {listed}");

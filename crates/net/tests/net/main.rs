@@ -4,10 +4,13 @@
 mod address;
 mod cut;
 mod gate;
+mod ipv6;
 mod old_kernel;
 mod own;
 mod relay;
+mod saved;
 mod source;
 mod space;
+mod virtual_mac;
 mod watch;
 mod wire;

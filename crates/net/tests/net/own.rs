@@ -29,14 +29,14 @@ fn an_address_that_hearthd_did_not_put_there_is_left_alone() {
                 .is_err()
         );
         assert_eq!(agent.withdraw(spec.ip), Ok(false));
-        assert_eq!(agent.the_machines_own(&[spec.ip]).unwrap().len(), 1);
+        assert_eq!(agent.the_machines_own(&[spec.ip.into()]).unwrap().len(), 1);
         assert_eq!(says("ip addr show dev eth0"), before);
     }
     let service = spec("10.77.0.50");
     let agent = AddressAgent::new().unwrap();
     agent.start(&service, Some(Duration::from_secs(30)), None).unwrap();
     let next = AddressAgent::new().unwrap();
-    assert!(next.the_machines_own(&[service.ip]).unwrap().is_empty(), "a daemon that was replaced put it there");
+    assert!(next.the_machines_own(&[service.ip.into()]).unwrap().is_empty(), "a daemon that was replaced put it there");
     assert_eq!(next.withdraw(service.ip), Ok(true));
 }
 
@@ -49,7 +49,7 @@ fn a_real_server_may_be_the_director() {
     for (ip, length) in [("10.77.0.50", 32), ("fd77::50", 128)] {
         run(&format!("ip addr add {ip}/{length} dev lo"));
         let (agent, service) = (AddressAgent::new().unwrap(), spec(ip));
-        let ips = std::collections::BTreeSet::from([service.ip]);
+        let ips = std::collections::BTreeSet::from([service.ip.into()]);
         let on = |device: &str| says(&format!("ip addr show dev {device}")).contains(&format!("{ip}/"));
         assert!(!on("eth0") && agent.behind_directors(&ips).unwrap() == ips);
         agent.start(&service, Some(Duration::from_secs(30)), None).unwrap();

@@ -3,7 +3,7 @@
 use crate::address::{request, spec};
 use crate::space::{PATIENCE, Peer, run, switch, until};
 use hearth_net::{AddressAgent, Announcer, Relay};
-use hearth_types::{AddressSpec, OpAction, OpOutcome};
+use hearth_types::{AddressSpec, OpAction, OpOutcome, VirtualMac};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -58,8 +58,8 @@ impl Machine {
     }
 
     fn announce(&self, spec: &AddressSpec) {
-        let (announcer, ip) = (self.announcer.clone(), spec.ip);
-        self.peer.there(move || announcer.announce("far", ip).unwrap());
+        let (announcer, spec) = (self.announcer.clone(), spec.clone());
+        self.peer.there(move || announcer.announce(spec.interface.as_deref().unwrap_or("far"), spec.ip).unwrap());
     }
 
     /// As the daemon does it.
@@ -225,4 +225,41 @@ fn no_request_is_answered_twice_while_the_address_is_given_up() {
         let twice: Vec<_> = client.answers.iter().filter(|(_, by)| by.len() > 1).collect();
         assert!(twice.is_empty(), "{ip}: of {} requests {twice:?}", client.asked);
     }
+}
+
+/// Harm: the next owner has the same MAC address, so its announcement is mistaken for the old owner's, and requests are lost.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_request_for_a_virtual_mac_follows_it_to_the_next_owner() {
+    let mut peers = switch(2).into_iter();
+    let [old, next] = [OLD, NEXT].map(|number| Machine::new(peers.next().unwrap(), number));
+    let run_on = |machine: &Machine, action| {
+        let mac = VirtualMac { name: "shared".into(), parent: "far".into(), mac: [2, 0, 0, 0x77, 0, 9] };
+        let agent = machine.agent.clone();
+        assert_eq!(machine.peer.there(move || agent.run_virtual_mac(action, &mac)), OpOutcome::Ok);
+    };
+    let spec = spec("10.77.0.50");
+    let spec = AddressSpec { interface: Some("shared".into()), ..spec };
+    is_at("10.77.0.50", 9);
+    let (mut client, began) = (Client::of(spec.ip), Instant::now());
+    let question = loop {
+        assert!(began.elapsed() < PATIENCE, "this machine never completes the move within {FRESH:?}");
+        run_on(&old, OpAction::Start);
+        old.start(&spec);
+        old.announce(&spec);
+        client.is_answered_by(OLD);
+        old.stop(&spec);
+        run_on(&old, OpAction::Stop);
+        let (asked_at, question) = (Instant::now(), client.ask());
+        run_on(&next, OpAction::Start);
+        next.start(&spec);
+        next.announce(&spec);
+        if asked_at.elapsed() < FRESH / 2 {
+            break question;
+        }
+        next.stop(&spec);
+        run_on(&next, OpAction::Stop);
+    };
+    until("the response to the request that reached the old owner", || !client.answered(question).is_empty());
+    assert_eq!(client.answered(question), [NEXT]);
 }

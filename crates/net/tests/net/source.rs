@@ -41,7 +41,7 @@ fn a_virtual_ip_is_not_the_source_whatever_its_prefix() {
     ] {
         let agent = serving(&[on_eth0(ip, prefix)]);
         assert_eq!(source_for(neighbour), own, "{ip}/{prefix}");
-        assert_eq!(agent.withdraw(ip.parse().unwrap()), Ok(true));
+        assert_eq!(agent.withdraw(crate::gate::key(ip)), Ok(true));
         assert_eq!(routes(), before, "{ip}/{prefix}");
     }
 }

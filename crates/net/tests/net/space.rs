@@ -19,10 +19,16 @@ pub fn enter() {
 
 /// Runs a command in this thread's namespace; it must succeed.
 pub fn run(command: &str) {
+    output(command);
+}
+
+/// Runs a command as [`run`] does, and returns its output.
+pub fn output(command: &str) -> String {
     let mut words = command.split_whitespace();
     let output = Command::new(words.next().expect("a command")).args(words).output();
     let output = output.unwrap_or_else(|error| panic!("{command}: {error} (iproute2 and nftables are needed)"));
     assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
 }
 
 /// Waits until it is so.
@@ -45,7 +51,8 @@ type Job = Box<dyn FnOnce() + Send>;
 pub struct Peer {
     jobs: Option<mpsc::Sender<Job>>,
     thread: Option<JoinHandle<()>>,
-    id: i32,
+    /// The thread id, by which `ip` names the namespace.
+    pub id: i32,
 }
 
 impl Peer {

@@ -82,7 +82,7 @@ fn what_others_do_to_our_addresses_is_told_and_what_we_do_is_not() {
             agent.start(&spec, Some(30 * second), None).unwrap();
             // Another's.
             run(&format!("ip addr del {ip}/{prefix} dev eth0"));
-            let seen = expect(&mut events, NetEvent::Lost { ip, loss: Loss::Removed }).await;
+            let seen = expect(&mut events, NetEvent::Lost { ip: ip.into(), loss: Loss::Removed }).await;
             let others = |e: &&NetEvent| matches!(e, NetEvent::Lost { .. } | NetEvent::LifetimeChanged { .. });
             assert_eq!(seen.iter().filter(others).count(), 1, "{seen:?}");
             agent.start(&spec, Some(30 * second), None).unwrap();
@@ -90,17 +90,17 @@ fn what_others_do_to_our_addresses_is_told_and_what_we_do_is_not() {
             for _ in 0..2 {
                 run(&format!("ip addr change {ip}/{prefix} dev eth0 valid_lft forever preferred_lft forever"));
             }
-            let seen = expect(&mut events, NetEvent::LifetimeChanged { ip }).await;
+            let seen = expect(&mut events, NetEvent::LifetimeChanged { ip: ip.into() }).await;
             assert_eq!(seen.iter().filter(others).count(), 1, "{seen:?}");
             // The kernel's.
             agent.start(&spec, Some(second), None).unwrap();
-            let seen = expect(&mut events, NetEvent::Lost { ip, loss: Loss::Expired }).await;
+            let seen = expect(&mut events, NetEvent::Lost { ip: ip.into(), loss: Loss::Expired }).await;
             assert_eq!(seen.iter().filter(others).count(), 1, "{seen:?}");
             agent.withdraw(ip).unwrap();
         }
         let spec = spec("10.77.0.50");
         agent.start(&spec, None, None).unwrap();
         run("ip link del eth0");
-        expect(&mut events, NetEvent::Lost { ip: spec.ip, loss: Loss::InterfaceGone }).await;
+        expect(&mut events, NetEvent::Lost { ip: spec.ip.into(), loss: Loss::InterfaceGone }).await;
     });
 }

@@ -1,5 +1,6 @@
 //! R-TAKE-6, R-TAKE-7, R-MEM-9.
 
+use crate::gate::key;
 use crate::space::{FAR, PATIENCE, pair, run, until};
 use hearth_net::{Announcer, AskEvent, Asker, Gate, Mirror, Pinger, Question, Snapshot};
 use hearth_types::AddressSpec;
@@ -53,7 +54,7 @@ fn the_wire_is_silent_until_the_owner_answers_and_the_gate_decides_whether_it_do
     let lease = Duration::from_secs(40);
     let gate = peer.there(move || {
         let mut gate = Gate::open(lease).unwrap();
-        gate.guard(&[V4.parse().unwrap(), V6.parse().unwrap()], &["far".to_owned()]).unwrap();
+        gate.guard(&[V4, V6].map(key), &["far".to_owned()]).unwrap();
         run(&format!("ip addr add {V4}/24 dev far"));
         run(&format!("ip addr add {V6}/64 dev far nodad"));
         gate
@@ -65,7 +66,7 @@ fn the_wire_is_silent_until_the_owner_answers_and_the_gate_decides_whether_it_do
 
     let gate = peer.there(move || {
         let mut gate = gate;
-        gate.tick(&Arc::new([V4, V6].map(|address| address.parse().unwrap()).into()), &|| lease).unwrap();
+        gate.tick(&Arc::new([V4, V6].map(key).into()), &|| lease).unwrap();
         gate
     });
     for key in [V4, V6] {
@@ -258,13 +259,13 @@ fn announcements_teach_the_neighbours_and_only_what_may_answer_is_announced() {
     });
     let announcer = Announcer::new(Arc::new(Mirror::new().unwrap())).unwrap();
     let mut gate = Gate::open(Duration::from_secs(8)).unwrap();
-    gate.guard(&[V4.parse().unwrap(), V6.parse().unwrap()], &["eth0".into()]).unwrap();
+    gate.guard(&[V4, V6].map(key), &["eth0".into()]).unwrap();
     let mut served = BTreeSet::new();
     for address in [V4, V6] {
         let address: IpAddr = address.parse().unwrap();
         let refused = announcer.announce("eth0", address).unwrap_err().to_string();
         assert!(refused.contains("the address gate is closed"), "{refused}");
-        served.insert(address);
+        served.insert(address.into());
         gate.tick(&served.clone().into(), &|| Duration::from_secs(8)).unwrap();
         announcer.announce("eth0", address).unwrap();
         until("the peer has learnt", || {

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use hearth_agents::node_check;
 use hearth_config::{Anycast, Config};
 use hearth_controller::AddressReport;
-use hearth_net::{AddressAgent, Snapshot};
+use hearth_net::{AddressAgent, ScopedIp, Snapshot};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub(super) struct Lines {
     agent: Option<Arc<AddressAgent>>,
     tasks: Tasks<IpAddr, (Anycast, Duration)>,
     /// The addresses that may be on this node.
-    served: BTreeSet<IpAddr>,
+    served: BTreeSet<ScopedIp>,
     is_draining: bool,
 }
 
@@ -51,7 +51,8 @@ impl Lines {
         self.tasks.run(lines.collect(), |_, (line, lifetime)| {
             tokio::spawn(serve(context.clone(), agent.clone(), line.clone(), *lifetime))
         });
-        let served: BTreeSet<IpAddr> = addressing.anycast_addresses().filter(|_| !is_draining).collect();
+        let addresses = addressing.anycast.iter().flat_map(|line| &line.addresses);
+        let served: BTreeSet<ScopedIp> = addresses.map(ScopedIp::from).filter(|_| !is_draining).collect();
         for error in self.served.difference(&served).filter_map(|ip| agent.withdraw(*ip).err()) {
             tracing::warn!("{error}");
         }
@@ -81,12 +82,12 @@ async fn serve(context: Context, agent: Arc<AddressAgent>, line: Anycast, lifeti
             for address in &line.addresses {
                 let ip = address.ip;
                 // A restarted or reloaded daemon keeps what is here until the checks have results, so the route does not flap.
-                if is_undecided && !Snapshot::read().is_ok_and(|all| all.holders(ip).next().is_some()) {
+                if is_undecided && !Snapshot::read().is_ok_and(|all| all.holders(address).next().is_some()) {
                     continue;
                 }
                 let reason = match &failure {
                     None => agent.start(address, Some(lifetime), None).err(),
-                    Some(reason) => Some(agent.withdraw(ip).err().unwrap_or_else(|| reason.clone())),
+                    Some(reason) => Some(agent.withdraw(address).err().unwrap_or_else(|| reason.clone())),
                 };
                 if reported.insert(ip, reason.clone()) != Some(reason.clone()) {
                     context.report(AddressReport::Anycast { ip, is_failure: reason.is_some(), reason });

@@ -83,6 +83,8 @@ struct Process {
     warned: BTreeSet<String>,
     /// Whose clients get the virtual address.
     translated: Pairs,
+    /// The kernel's listing of the rules for `translated`.
+    translation_rules: Vec<Vec<u8>>,
     news: News,
 }
 
@@ -174,6 +176,7 @@ impl Process {
             daemon_seen_at: now,
             warned: BTreeSet::new(),
             translated: Pairs::new(),
+            translation_rules: Vec::new(),
             news,
         }
     }
@@ -277,14 +280,24 @@ impl Process {
     fn translate(&mut self) -> bool {
         let is_owner = self.director.role() == Role::Own;
         let wanted = if is_owner { translate::pairs(self.director.servers()) } else { Pairs::new() };
-        if wanted == self.translated {
-            return false;
+        wanted != self.translated && self.install_translation(wanted)
+    }
+
+    /// Restores the rules if a firewall reload has removed them, or replaced them with saved ones.
+    fn repair_translation(&mut self) {
+        if translate::installed_rules(self.place.name()).is_ok_and(|rules| rules != self.translation_rules) {
+            self.warn(format!("{}: another program changed the nftables rules for FULLNAT; restoring them", self.name));
+            self.install_translation(self.translated.clone());
         }
+    }
+
+    fn install_translation(&mut self, wanted: Pairs) -> bool {
         if let Err(error) = translate::set(self.place.name(), &wanted) {
             self.warn(format!("FULLNAT does not work: the kernel refuses to translate: {error}"));
             return false;
         }
         self.translated = wanted;
+        self.translation_rules = translate::installed_rules(self.place.name()).unwrap_or_default();
         true
     }
 
@@ -334,6 +347,9 @@ impl Process {
             self.look_at_addresses();
         }
         self.schedule_scans(self.told == Some(Role::Own));
+        if !self.translated.is_empty() || ticks.is_multiple_of(TABLE_TICKS) {
+            self.repair_translation();
+        }
         if !ticks.is_multiple_of(TABLE_TICKS) {
             return true;
         }

@@ -35,6 +35,11 @@ impl System {
         hearth_config::is_site_script(&resource.agent, argument, &self.scripts.ha_dir.display().to_string(), self)
     }
 
+    /// Returns true if a site's own script runs instead of the native `VirtualMAC`.
+    pub fn has_virtual_mac_script(&self) -> bool {
+        hearth_config::has_virtual_mac_script(self)
+    }
+
     /// Whether there is no such script. One whose link leads nowhere now may lie on a disk that its group mounts first.
     pub(crate) fn lacks(&self, name: &str) -> bool {
         let leads_nowhere = |path: &Path| path.is_symlink() && !path.exists();

@@ -6,8 +6,8 @@ mod table;
 use crate::clock;
 use hearth_controller::{Input, Output};
 use hearth_net::address::LONGEST_UNMARKED;
-use hearth_net::{AddressAgent, Gate, Snapshot, Ticked};
-use hearth_types::{AddressSpec, OpAction, ResourceId, ResourceKind, ResourceSpec, Timestamp};
+use hearth_net::{AddressAgent, Gate, ScopedIp, Snapshot, Ticked};
+use hearth_types::{AddressSpec, OpAction, ResourceId, ResourceSpec, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::IpAddr;
@@ -28,11 +28,13 @@ pub(crate) trait Door {
     /// As [`Gate::seen_whole`].
     fn seen_whole(&mut self) -> Result<(), String>;
     /// Holds exactly these, on every interface that there is; what could not be done although it stands.
-    fn guard(&mut self, addresses: &[IpAddr]) -> Result<Vec<String>, String>;
+    fn guard(&mut self, addresses: &[ScopedIp]) -> Result<Vec<String>, String>;
+    /// As [`Gate::set_virtual_macs`].
+    fn set_virtual_macs(&mut self, virtual_macs: BTreeMap<ScopedIp, String>);
     /// As [`Gate::tick`].
-    fn tick(&mut self, addresses: &Arc<BTreeSet<IpAddr>>, left: &dyn Fn() -> Duration) -> Result<Ticked, String>;
+    fn tick(&mut self, addresses: &Arc<BTreeSet<ScopedIp>>, left: &dyn Fn() -> Duration) -> Result<Ticked, String>;
     /// As [`Gate::shut`].
-    fn shut(&mut self, addresses: &[IpAddr]) -> Result<(), String>;
+    fn shut(&mut self, addresses: &[ScopedIp]) -> Result<(), String>;
     /// As [`Gate::set_lease`].
     fn set_lease(&mut self, lease: Duration) -> Result<(), String>;
 }
@@ -42,17 +44,21 @@ impl Door for Gate {
         Gate::seen_whole(self)
     }
 
-    fn guard(&mut self, addresses: &[IpAddr]) -> Result<Vec<String>, String> {
+    fn guard(&mut self, addresses: &[ScopedIp]) -> Result<Vec<String>, String> {
         let snapshot = Snapshot::read().map_err(|error| format!("interfaces cannot be read: {error}"))?;
         let report = Gate::guard(self, addresses, &snapshot.gate_interfaces());
         report.map(|report| report.notes).map_err(|error| error.to_string())
     }
 
-    fn tick(&mut self, addresses: &Arc<BTreeSet<IpAddr>>, left: &dyn Fn() -> Duration) -> Result<Ticked, String> {
+    fn set_virtual_macs(&mut self, virtual_macs: BTreeMap<ScopedIp, String>) {
+        Gate::set_virtual_macs(self, virtual_macs);
+    }
+
+    fn tick(&mut self, addresses: &Arc<BTreeSet<ScopedIp>>, left: &dyn Fn() -> Duration) -> Result<Ticked, String> {
         Gate::tick(self, addresses, left).map_err(|error| error.to_string())
     }
 
-    fn shut(&mut self, addresses: &[IpAddr]) -> Result<(), String> {
+    fn shut(&mut self, addresses: &[ScopedIp]) -> Result<(), String> {
         Gate::shut(self, addresses).map_err(|error| error.to_string())
     }
 
@@ -64,7 +70,7 @@ impl Door for Gate {
 /// The addresses of this machine. Errors are for people.
 pub(crate) trait Addresses {
     /// As [`AddressAgent::withdraw_all`].
-    fn withdraw(&self, ips: &[IpAddr]) -> Vec<String>;
+    fn withdraw(&self, ips: &[ScopedIp]) -> Vec<String>;
     /// As [`AddressAgent::renew_all`].
     fn renew(
         &self,
@@ -80,17 +86,17 @@ pub(crate) trait Addresses {
     /// As [`AddressAgent::holds_routed`].
     fn holds_routed(&self) -> bool;
     /// As [`AddressAgent::the_machines_own`].
-    fn the_machines_own(&self, ips: &[IpAddr]) -> io::Result<BTreeSet<IpAddr>>;
+    fn the_machines_own(&self, ips: &[ScopedIp]) -> io::Result<BTreeSet<ScopedIp>>;
     /// As [`AddressAgent::behind_directors`].
-    fn behind_directors(&self, ips: &BTreeSet<IpAddr>) -> io::Result<BTreeSet<IpAddr>>;
+    fn behind_directors(&self, ips: &BTreeSet<ScopedIp>) -> io::Result<BTreeSet<ScopedIp>>;
     /// As [`AddressAgent::awaiting_gate`].
-    fn awaiting_gate(&self) -> Vec<IpAddr>;
+    fn awaiting_gate(&self) -> Vec<ScopedIp>;
     /// As [`AddressAgent::enter_gate`].
-    fn enter_gate(&self, ips: &[IpAddr]);
+    fn enter_gate(&self, ips: &[ScopedIp]);
 }
 
 impl Addresses for AddressAgent {
-    fn withdraw(&self, ips: &[IpAddr]) -> Vec<String> {
+    fn withdraw(&self, ips: &[ScopedIp]) -> Vec<String> {
         self.withdraw_all(ips)
     }
 
@@ -116,19 +122,19 @@ impl Addresses for AddressAgent {
         AddressAgent::holds_routed(self)
     }
 
-    fn the_machines_own(&self, ips: &[IpAddr]) -> io::Result<BTreeSet<IpAddr>> {
+    fn the_machines_own(&self, ips: &[ScopedIp]) -> io::Result<BTreeSet<ScopedIp>> {
         AddressAgent::the_machines_own(self, ips)
     }
 
-    fn behind_directors(&self, ips: &BTreeSet<IpAddr>) -> io::Result<BTreeSet<IpAddr>> {
+    fn behind_directors(&self, ips: &BTreeSet<ScopedIp>) -> io::Result<BTreeSet<ScopedIp>> {
         AddressAgent::behind_directors(self, ips)
     }
 
-    fn awaiting_gate(&self) -> Vec<IpAddr> {
+    fn awaiting_gate(&self) -> Vec<ScopedIp> {
         AddressAgent::awaiting_gate(self)
     }
 
-    fn enter_gate(&self, ips: &[IpAddr]) {
+    fn enter_gate(&self, ips: &[ScopedIp]) {
         AddressAgent::enter_gate(self, ips);
     }
 }
@@ -155,14 +161,14 @@ pub(crate) struct Gatekeeper<D = Gate, A = AddressAgent> {
     /// The names that were renewed last stand for what they stood for then.
     is_settled: bool,
     /// What the last tick was for.
-    ticked: (Names, Arc<BTreeSet<IpAddr>>),
+    ticked: (Names, Arc<BTreeSet<ScopedIp>>),
     /// Those that are stopped in order, and until when they are ticked for all the same.
     leaving: BTreeMap<ResourceId, Timestamp>,
     /// Addresses that are the machine's own, and go on answering: shut, they would take it off its network.
-    left_alone: BTreeSet<IpAddr>,
+    left_alone: BTreeSet<ScopedIp>,
     /// Those that stay here as addresses of a real server while the machine is the director: the kernel's lifetime alone ends
     /// them on the wire.
-    ungated: BTreeSet<IpAddr>,
+    ungated: BTreeSet<ScopedIp>,
     /// The last attempt to build the gate could not list the addresses, and the next tick will repeat it.
     is_outdated: bool,
 }
@@ -323,11 +329,12 @@ impl<D: Door, A: Addresses> Gatekeeper<D, A> {
         }
         self.is_outdated = false;
         addresses.retain(|ip| !self.left_alone.contains(ip));
+        gate.set_virtual_macs(virtual_macs(&self.resources));
         let guarded = gate.guard(&addresses);
         self.stands(guarded.is_ok() && self.ungated.is_empty());
         match guarded {
             Ok(_) if !self.ungated.is_empty() => {
-                let ips: Vec<String> = self.ungated.iter().map(IpAddr::to_string).collect();
+                let ips: Vec<String> = self.ungated.iter().map(ScopedIp::to_string).collect();
                 vec![missing(format!("it does not cover {}, configured on lo as on a real server", ips.join(", ")))]
             }
             Ok(notes) => {
@@ -369,7 +376,7 @@ impl<D: Door, A: Addresses> Gatekeeper<D, A> {
             self.ticked = (resources, Arc::new(addresses));
         }
         let has_adopted = self.open_for_adopted(end);
-        let is_served = |ip: &IpAddr| self.ticked.1.contains(ip);
+        let is_served = |ip: &ScopedIp| self.ticked.1.contains(ip);
         if has_adopted || self.is_outdated || self.left_alone.difference(&self.ungated).any(is_served) {
             // It is to be served now: whoever had it here has taken it away, or the start will say so.
             news.extend(self.build());
@@ -401,7 +408,7 @@ impl<D: Door, A: Addresses> Gatekeeper<D, A> {
         is_open
     }
 
-    fn addresses<'a>(&self, resources: impl IntoIterator<Item = &'a ResourceId>) -> impl Iterator<Item = IpAddr> {
+    fn addresses<'a>(&self, resources: impl IntoIterator<Item = &'a ResourceId>) -> impl Iterator<Item = ScopedIp> {
         resources.into_iter().filter_map(|id| self.resources.get(id)).filter_map(address)
     }
 
@@ -409,7 +416,7 @@ impl<D: Door, A: Addresses> Gatekeeper<D, A> {
     pub(crate) fn shut(&mut self, resources: &[ResourceId]) {
         self.leaving.retain(|id, _| !resources.contains(id));
         self.ticked = Default::default();
-        let ips: Vec<IpAddr> = self.addresses(resources).collect();
+        let ips: Vec<ScopedIp> = self.addresses(resources).collect();
         if ips.is_empty() {
             return;
         }
@@ -444,9 +451,13 @@ fn missing(trouble: String) -> Input {
     Input::GateSeen { whole: false, trouble: Some(trouble) }
 }
 
-fn address(spec: &ResourceSpec) -> Option<IpAddr> {
-    match &spec.kind {
-        ResourceKind::Address(address) => Some(address.ip),
-        _ => None,
-    }
+fn address(spec: &ResourceSpec) -> Option<ScopedIp> {
+    spec.address().map(ScopedIp::from)
+}
+
+/// Returns the interface of each address that is on a virtual MAC.
+fn virtual_macs(resources: &BTreeMap<ResourceId, ResourceSpec>) -> BTreeMap<ScopedIp, String> {
+    let names: BTreeSet<String> = resources.values().filter_map(|spec| Some(spec.virtual_mac()?.name)).collect();
+    let entry = |address: &AddressSpec| Some((address.into(), names.get(address.interface.as_ref()?)?.clone()));
+    resources.values().filter_map(ResourceSpec::address).filter_map(entry).collect()
 }

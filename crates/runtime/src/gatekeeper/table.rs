@@ -3,13 +3,13 @@
 use super::{Addresses, Door, Gatekeeper, LAST_ANSWERS, Names};
 use crate::table::{Cells, compare};
 use hearth_controller::{Input, Output};
-use hearth_net::Ticked;
+use hearth_net::{ScopedIp, Ticked};
 use hearth_types::{
     AddressSpec, AgentClass, OnStopFail, OpAction, OpId, OpRequest, OpTimeouts, ResourceId, ResourceKind, ResourceSpec,
     Timestamp,
 };
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,12 +72,14 @@ impl Door for PaperDoor {
         Err("changed".into())
     }
 
-    fn guard(&mut self, addresses: &[IpAddr]) -> Result<Vec<String>, String> {
+    fn guard(&mut self, addresses: &[ScopedIp]) -> Result<Vec<String>, String> {
         self.paper.does(format!("hold {} addresses", addresses.len()))?;
         Ok(self.paper.notes.then(|| "no arp_ignore".to_owned()).into_iter().collect())
     }
 
-    fn tick(&mut self, _: &Arc<BTreeSet<IpAddr>>, left: &dyn Fn() -> Duration) -> Result<Ticked, String> {
+    fn set_virtual_macs(&mut self, _: BTreeMap<ScopedIp, String>) {}
+
+    fn tick(&mut self, _: &Arc<BTreeSet<ScopedIp>>, left: &dyn Fn() -> Duration) -> Result<Ticked, String> {
         let span = STEP * (MARK.min(left()).as_millis() / STEP.as_millis()) as u32;
         if span.is_zero() {
             return Ok(Ticked::Short);
@@ -96,7 +98,7 @@ impl Door for PaperDoor {
         Ok(Ticked::For(span))
     }
 
-    fn shut(&mut self, _: &[IpAddr]) -> Result<(), String> {
+    fn shut(&mut self, _: &[ScopedIp]) -> Result<(), String> {
         self.paper.does("shut")
     }
 
@@ -108,7 +110,7 @@ impl Door for PaperDoor {
 struct PaperAddresses;
 
 impl Addresses for PaperAddresses {
-    fn withdraw(&self, _: &[IpAddr]) -> Vec<String> {
+    fn withdraw(&self, _: &[ScopedIp]) -> Vec<String> {
         note("withdraw");
         Vec::new()
     }
@@ -132,19 +134,19 @@ impl Addresses for PaperAddresses {
         false
     }
 
-    fn the_machines_own(&self, ips: &[IpAddr]) -> std::io::Result<BTreeSet<IpAddr>> {
+    fn the_machines_own(&self, ips: &[ScopedIp]) -> std::io::Result<BTreeSet<ScopedIp>> {
         Ok(ips.iter().filter(|_| ON_LO.get()).copied().collect())
     }
 
-    fn behind_directors(&self, ips: &BTreeSet<IpAddr>) -> std::io::Result<BTreeSet<IpAddr>> {
+    fn behind_directors(&self, ips: &BTreeSet<ScopedIp>) -> std::io::Result<BTreeSet<ScopedIp>> {
         Ok(ips.clone())
     }
 
-    fn awaiting_gate(&self) -> Vec<IpAddr> {
+    fn awaiting_gate(&self) -> Vec<ScopedIp> {
         Vec::new()
     }
 
-    fn enter_gate(&self, _: &[IpAddr]) {}
+    fn enter_gate(&self, _: &[ScopedIp]) {}
 }
 
 fn resource(id: &str, kind: ResourceKind) -> ResourceSpec {

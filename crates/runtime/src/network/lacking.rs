@@ -47,8 +47,8 @@ fn needed(config: &Config) -> Vec<(ResourceId, String)> {
     let (local, model) = (&config.cluster.local, &config.resources);
     let is_word = |name: &NodeName| name.is_nobody() && !config.cluster.nodes.contains(name);
     let may_run = |group: &GroupSpec| group.preferred.contains(local) || !group.preferred.iter().any(is_word);
-    let is_script =
-        |it: &ResourceSpec| matches!(it.kind, ResourceKind::Script) && !it.is_check() && !is_built_in(&it.agent);
+    let is_native = |it: &ResourceSpec| it.is_check() || is_built_in(&it.agent) || it.virtual_mac().is_some();
+    let is_script = |it: &ResourceSpec| matches!(it.kind, ResourceKind::Script) && !is_native(it);
     let all = model.resources().filter(|(group, it)| is_script(it) && may_run(group));
     all.filter(|_| !model.is_witness(local)).map(|(_, it)| (it.id.clone(), it.agent.clone())).collect()
 }

@@ -53,7 +53,7 @@ impl Platform {
     pub const ARM64: Self =
         Self { name: "arm64", arch: Arch::Arm64, metapackage: "linux-image-arm64", suites: BOOKWORM };
 
-    /// One kernel for each form of the address gate: without the egress hook, with it, and with a persistent owned table.
+    /// Kernels without table owners and the egress hook, with both, and with persistent tables. All use the fallback gate.
     pub const KERNELS: [Self; 3] = [
         Self { name: "5.10", suites: Some(&["bullseye"]), ..Self::DEFAULT },
         Self { name: "6.1", suites: BOOKWORM, ..Self::DEFAULT },

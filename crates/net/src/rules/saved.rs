@@ -1,0 +1,79 @@
+//! Keeps Hearth's tables harmless in a rule set that an operator saves with `nft list ruleset` and loads again.
+//!
+//! `nft -f` loads a file completely or not at all, so one table that it refuses leaves the node without a firewall. Every rule
+//! must therefore be one that nft can print and parse, and every name must be an identifier.
+
+use super::{ARP, Batch, INET, NETDEV, TABLE, TableFamily, fallback, owned};
+use crate::address::is_a_daemons;
+use crate::gate::commit;
+use crate::link::Snapshot;
+use crate::netlink::{Netlink, text};
+use nix::sys::socket::SockProtocol;
+use std::io;
+
+/// The start of the names of the load balancer's tables.
+pub const FULLNAT_PREFIX: &str = "hearth-fullnat-";
+/// The table flag that disables all chains.
+const DORMANT: u32 = 0x1;
+/// The comment of the gate's tables. nft prints it between quotes without escaping, so the listing has the statement
+/// `flags dormant`, and a copy that is loaded from it filters nothing. An active copy would receive no ticks, and would silence
+/// the virtual IPs even after Hearth has been removed from the node.
+pub const GATE_COMMENT: &str = "Active table of hearthd. A saved copy is disabled by:\"; flags dormant #";
+
+/// A table in the kernel.
+pub struct ListedTable {
+    pub family: TableFamily,
+    pub name: String,
+    pub is_dormant: bool,
+}
+
+/// Returns the tables of all families.
+pub fn list_tables(socket: &Netlink) -> io::Result<Vec<ListedTable>> {
+    const FLAGS: u16 = 2;
+    let messages = socket.dump(super::GET_TABLE, &TableFamily::default(), |_| {})?;
+    let tables = messages.iter().filter_map(|message| {
+        let find = |wanted| message.attributes(size_of::<TableFamily>()).find(|(kind, _)| *kind == wanted);
+        let flags = u32::from_be_bytes(find(FLAGS)?.1.try_into().ok()?);
+        let family = [*message.body.first()?, 0, 0, 0];
+        Some(ListedTable { family, name: text(find(super::TABLE_NAME)?.1), is_dormant: flags & DORMANT != 0 })
+    });
+    Ok(tables.collect())
+}
+
+/// Removes the copies of Hearth's tables that the node loaded when it booted. Call this only if no daemon has run since then.
+///
+/// # Errors
+/// The tables cannot be listed or removed. A kernel without nf_tables has none.
+pub fn remove_saved_tables() -> io::Result<()> {
+    let Ok(socket) = Netlink::open(SockProtocol::NetlinkNetFilter, 0) else { return Ok(()) };
+    let tables = match list_tables(&socket) {
+        Err(error) if matches!(error.raw_os_error(), Some(libc::EINVAL | libc::EOPNOTSUPP)) => return Ok(()),
+        result => result?,
+    };
+    // The run directory may have been deleted after a crash. The gate is then still silencing that daemon's addresses.
+    let has_virtual_ips = Snapshot::read()?.addresses.iter().any(is_a_daemons);
+    for ListedTable { family, name, is_dormant } in tables {
+        let is_saved = match (family, name.as_str()) {
+            (NETDEV, TABLE) | (INET | ARP, fallback::TABLE) => is_dormant || !has_virtual_ips,
+            (NETDEV, super::relay::TABLE | super::cut::TABLE) | (INET, "hearth_portblock") => true,
+            (INET, _) => name.strip_prefix(super::port::PREFIX).is_some_and(|port| port.parse::<u16>().is_ok()),
+            _ => name.starts_with(FULLNAT_PREFIX),
+        };
+        if is_saved {
+            let mut batch = Batch::new(&name, socket.sequence());
+            batch.select(family, &name);
+            batch.delete_table();
+            owned::ignore_missing(commit(&socket, batch)).map_err(io::Error::other)?;
+        }
+    }
+    Ok(())
+}
+
+/// Encodes `text` for use after the first letter of a table or chain name. nft prints these names without quotes.
+pub fn identifier(text: &str) -> String {
+    let encode = |byte: u8| match byte {
+        _ if byte.is_ascii_alphanumeric() || b"._-".contains(&byte) => char::from(byte).to_string(),
+        _ => format!("/{byte:02x}"),
+    };
+    text.bytes().map(encode).collect()
+}
