@@ -87,13 +87,7 @@ pub fn run(
     })?;
     become_subreaper().map_err(machine("cannot become the subreaper of scripts"))?;
     let agent = Arc::new(AddressAgent::new().map_err(machine("addresses cannot be managed (netlink)"))?);
-    if has_predecessor {
-        agent.inherit_unmarked().map_err(machine("addresses cannot be listed (netlink)"))?;
-    } else if let Err(error) = hearth_net::remove_saved_tables() {
-        tracing::warn!(
-            "a saved nftables rule set may have left copies of Hearth's tables (see `nft list tables`): {error}"
-        );
-    }
+    review_leftovers(&agent, has_predecessor).map_err(machine("addresses cannot be listed (netlink)"))?;
     let (post, mailbox) = mailbox().map_err(machine("cannot create the channel between threads"))?;
     let (orders, ordered) = tokio::sync::mpsc::unbounded_channel();
     let realtime = config.cluster.realtime.then_some(config.cluster.rtprio);
@@ -154,4 +148,15 @@ fn random() -> io::Result<[u64; 3]> {
         *number = chunk.iter().fold(0, |value, byte| value << 8 | u64::from(*byte));
     }
     Ok(numbers)
+}
+
+/// Inherits the addresses of the previous daemon. If none has run since the node booted, removes saved nftables tables instead.
+fn review_leftovers(agent: &AddressAgent, has_predecessor: bool) -> io::Result<()> {
+    if has_predecessor {
+        return agent.inherit_unmarked();
+    }
+    if let Err(error) = hearth_net::remove_saved_tables() {
+        tracing::warn!("a saved rule set may have left copies of Hearth's tables (see `nft list tables`): {error}");
+    }
+    Ok(())
 }
