@@ -117,6 +117,10 @@ impl Cluster {
     /// Follows the local deadtime, which a reload or a restart may have changed. Returns true if its bound has risen.
     pub(crate) fn track_local_deadtime(&mut self, now: Timestamp) -> bool {
         let (local, deadtime) = (self.local.clone(), self.config.cluster.timing.deadtime);
+        if self.lease_bounds.longest.is_empty() {
+            // The node was resumed from a checkpoint of an older release.
+            self.lease_bounds = LeaseBounds::restore(&mut self.ledger, &local, deadtime);
+        }
         self.track_deadtime(now, &local, millis(deadtime), Timestamp::ZERO)
     }
 

@@ -41,11 +41,12 @@ const ELSEWHERE: [(&str, &str, &str); 2] =
     [("alone", "peer_addresses", "cluster"), ("keeping", "announce_burst", "fx")];
 
 /// What 0.1.0 did not have.
-const NEW: [&str; 12] = [
+const NEW: [&str; 13] = [
     "cluster boot_wall_ms",
     "cluster counted_before",
     "cluster failed_at",
     "cluster heard_from",
+    "cluster lease_bounds",
     "dc placements",
     "dc plans",
     "dc stop_reasons",
@@ -92,6 +93,8 @@ fn a_checkpoint_of_0_1_0_makes_the_same_node() {
         let resumed = state(&resumed).expect("at rest");
         // The planner's budgets begin anew.
         wanted["dc"]["plans"] = resumed["dc"]["plans"].clone();
+        // The lease bounds are read from the stored state with the next input.
+        wanted["cluster"]["lease_bounds"] = resumed["cluster"]["lease_bounds"].clone();
         assert_eq!(resumed, wanted);
     }
 }
