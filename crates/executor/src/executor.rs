@@ -63,6 +63,9 @@ pub struct Executor {
     /// Addresses that a node already has, each with the reason for waiting.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) foreign: BTreeMap<ResourceId, String>,
+    /// The foreign addresses that the driver has been asked to adopt.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    adopted_foreign: BTreeSet<ResourceId>,
     pub(crate) adoptable: BTreeMap<ResourceId, StartedResource>,
     pub(crate) started: StartedList,
     /// What had failed under the daemon before us and waits for people, until the record can be told.
@@ -114,6 +117,7 @@ impl Executor {
             wire: BTreeMap::new(),
             need_wire: BTreeSet::new(),
             foreign: BTreeMap::new(),
+            adopted_foreign: BTreeSet::new(),
             adoptable: BTreeMap::new(),
             started: StartedList::default(),
             failed_before: BTreeMap::new(),
@@ -134,6 +138,11 @@ impl Executor {
     /// forgotten when a record comes that does not descend from that epoch, where the ids mean nothing.
     pub fn remember_spent(&mut self, epoch: EpochName, spent: BTreeMap<ResourceId, AssignmentId>) {
         self.remembered = Some((epoch, spent));
+    }
+
+    /// Records that the driver is adopting a foreign address, which is then probed when its conflict ends.
+    pub fn expect_adoption(&mut self, address: ResourceId) {
+        self.adopted_foreign.insert(address);
     }
 
     /// Takes one input and appends what is to be done, in order.
@@ -382,12 +391,13 @@ impl Executor {
     }
 
     /// A conflict also ends when the node that has the address goes silent, so the network is probed before the next start.
-    /// And it ends when the driver adopts the address, so this node is probed as well.
+    /// If it ends because the driver has adopted the address, this node is probed as well.
     fn set_foreign(&mut self, now: Timestamp, foreign: BTreeMap<ResourceId, String>) {
         for id in core::mem::replace(&mut self.foreign, foreign).keys() {
             if let Some(it) = self.resources.get_mut(id) {
                 it.wire_owed = true;
-                if it.state == State::Stopped && !self.foreign.contains_key(id) {
+                let is_adopted = !self.foreign.contains_key(id) && self.adopted_foreign.remove(id);
+                if is_adopted && it.state == State::Stopped {
                     it.monitor_at = Some(now);
                 }
             }

@@ -280,6 +280,7 @@ impl Resources {
             AddressReport::ForeignConfirmed { resource } => {
                 let resources = self.guarded.iter().filter(|it| it.id == resource).cloned().collect();
                 fx.out.push(Output::AdoptAddresses { resources });
+                self.executor.expect_adoption(resource.clone());
                 let text = format!(
                     "{resource} is already on this node and its provider points here, so Hearth is adopting it."
                 );
