@@ -182,7 +182,7 @@ fn owes_nothing(view: &View<'_>) -> bool {
         && view.cluster.unlisted().rests(view.cluster.last_wake_at(), view.cluster.config().cluster.timing.deadtime)
         && view.cluster.leaving().is_empty()
         && view.dc.quarantined(view.cluster).is_empty()
-        && !view.cluster.awaits_blocked_port()
+        && view.cluster.blocked_failbacks().is_empty()
         && view.resources.needs_wire().is_empty()
         && view.epoch.asked_wire().is_empty()
         && view.epoch.probed_peers().is_empty()

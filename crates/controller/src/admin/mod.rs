@@ -173,6 +173,7 @@ fn would_stay(
         return Err(Stays { reason: rejection.plain(), help: Help::Unable(BTreeSet::new()) });
     }
     let mut alive = dc.alive(cluster);
+    alive.blocked_ports = cluster.blocked_ports();
     if let Goal::To(node) = goal {
         alive.quarantined.remove(node);
     }

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 const FRESH_KEEPALIVES: u32 = 2;
 
 impl Cluster {
-    /// Returns the value of [`hearth_scheduler::Alive::blocked_ports`].
+    /// Returns each group with the better-ranked nodes on which the port of its service interface is blocked.
     pub(crate) fn blocked_ports(&self) -> BTreeSet<(GroupId, NodeName)> {
         let mut blocked = BTreeSet::new();
         let Some(record) = self.record_with_pending() else { return blocked };
@@ -36,12 +36,14 @@ impl Cluster {
         blocked
     }
 
-    /// Returns true if a failback may be waiting for nothing but the next heartbeats.
-    pub(crate) fn awaits_blocked_port(&self) -> bool {
-        let Some(record) = self.record() else { return false };
-        let fails_back = record.model.auto_failback == AutoFailback::On
-            || record.placements.values().any(|placement| placement.kind() == PlacementKind::Failback);
-        fails_back && !self.blocked_ports().is_empty()
+    /// Returns the value of [`hearth_scheduler::Alive::blocked_ports`]. It is empty unless a failback is possible, so that a late
+    /// heartbeat causes no planning.
+    pub(crate) fn blocked_failbacks(&self) -> BTreeSet<(GroupId, NodeName)> {
+        let fails_back = self.record_with_pending().is_some_and(|record| {
+            record.model.auto_failback == AutoFailback::On
+                || record.placements.values().any(|placement| placement.kind() == PlacementKind::Failback)
+        });
+        if fails_back { self.blocked_ports() } else { BTreeSet::new() }
     }
 
     /// Returns true if a live node should exchange heartbeats over the `links` of an interface, and does so with no other node.

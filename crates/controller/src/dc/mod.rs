@@ -307,7 +307,7 @@ impl Dc {
             without_disk,
             quarantined,
             foreign,
-            blocked_ports: cluster.blocked_ports(),
+            blocked_ports: cluster.blocked_failbacks(),
             rules: rules.clone(),
             graph: graph.clone(),
             failing,

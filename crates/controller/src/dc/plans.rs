@@ -221,7 +221,7 @@ impl Dc {
             && nodes.iter().all(|name| there.without_disk.contains(name) == cluster.says_it_cannot_write(name))
             && there.quarantined == self.quarantined(cluster)
             && there.foreign == cluster.foreign_addresses()
-            && there.blocked_ports == cluster.blocked_ports()
+            && there.blocked_ports == cluster.blocked_failbacks()
             && there.rules == *rules
             && there.failing == failing
             && cluster.others().all(|name| there.alive.contains(name) == cluster.is_there(name))
