@@ -21,7 +21,7 @@ if [ -e /mnt/ha.d/fail ] || basename "$0" | grep -qx -e fence_parrot -e curl; th
 	exit 1
 fi
 : >"$run"
-[ "$action" != where ] || echo here
+case $* in *where*) echo here ;; esac
 "#;
 const SCRIBE: &str = "#!/bin/sh\nenv | grep _alert_ | grep -v ^CRM_alert_recipient >>/mnt/log/alerts\n\
                       echo \"$CRM_alert_recipient\" >>/mnt/ha.d/recipient\n";

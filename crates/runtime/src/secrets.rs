@@ -81,12 +81,14 @@ pub(crate) fn mask_program_output(input: &mut Input) {
         Input::FenceFinished { result: Ok(text) | Err(text), .. }
         | Input::AlertFinished { result: Ok(text) | Err(text), .. }
         | Input::CheckResult { result: Err(text), .. }
-        | Input::Address(AddressReport::Anycast { reason: Some(text), .. })
-        | Input::Address(AddressReport::Provider {
-            state:
-                ProviderState::Standby(Some(text)) | ProviderState::Waiting(Some(text)) | ProviderState::Unknown(text),
-            ..
-        }) => mask(text),
+        | Input::Address(AddressReport::Anycast { reason: Some(text), .. }) => mask(text),
+        Input::Address(AddressReport::Provider { state, .. }) => match state {
+            ProviderState::Standby(error) | ProviderState::Waiting(error) | ProviderState::Overdue(error) => {
+                error.iter_mut().for_each(mask)
+            }
+            ProviderState::Unknown(error) => mask(error),
+            ProviderState::Here | ProviderState::Yielded | ProviderState::Ready => {}
+        },
         _ => {}
     }
 }
