@@ -23,8 +23,9 @@ const KEPT_FOR: Duration = Duration::from_secs(600);
 /// At most 20,000 connections a second, so that the clients do not all reconnect at the same moment.
 const BATCH: usize = 100;
 const BATCH_PAUSE: Duration = Duration::from_millis(5);
-/// How long answers are read after a batch, and the most segments that are read in each pause.
-const LISTEN_FOR: Duration = Duration::from_secs(1);
+/// How long answers are read after a batch. The kernel holds packets for up to three seconds while it resolves a neighbour.
+const LISTEN_FOR: Duration = Duration::from_millis(3500);
+/// The most segments that are read in each pause.
 const READ_MAX: usize = 2000;
 /// A connection is forgotten if the owner has sent other ones, but not this one, for three times the longest refresh period.
 const EXPIRES_AFTER: Duration = Duration::from_secs(200);
