@@ -162,8 +162,10 @@ fn a_move_lasts_until_a_check_begins_to_fail() {
     };
     set(&bench, "b", "sick", true);
     await_result("b", false);
-    let moved = bench.served_by("b", bench.order("a", &["standby"]));
-    assert!(!bench.sample(moved, bench.watch(ms(500))).has_left("b"), "the operator has accepted that failure");
+    bench.order("a", &["standby"]);
+    // A sample reaches back a little, so it must not begin at the moment of the move.
+    bench.settled("b");
+    assert!(!bench.sample(now(), bench.watch(ms(500))).has_left("b"), "the operator has accepted that failure");
     set(&bench, "b", "sick", false);
     await_result("b", true);
     bench.served_by("a", set(&bench, "b", "sick", true));
