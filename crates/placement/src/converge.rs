@@ -40,9 +40,9 @@ impl Position {
 /// A placement of all units, in the order of the model.
 #[derive(Clone, Debug, Default)]
 pub struct Arrangement {
-    /// Where each unit should be.
+    /// The intended place of each unit.
     pub places: Vec<Place>,
-    /// What each unit will occupy then. This is less than its place if the caller does not run it, as for a fence device.
+    /// The nodes that each unit will occupy. This is less than its place if the caller does not run it, as for a fence device.
     pub positions: Vec<Position>,
 }
 

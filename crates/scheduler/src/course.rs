@@ -32,7 +32,7 @@ pub struct Course {
     sequenced: Vec<GroupId>,
 }
 
-/// Where resources.crm puts every group in one cluster state. This is the expensive part of a plan.
+/// The placement that resources.crm gives for one cluster state. This is the expensive part of a plan.
 #[derive(Clone, Debug)]
 pub struct Wished {
     by: (Record, Alive),

@@ -31,7 +31,7 @@ pub struct Site {
     pub now: Timestamp,
     /// What the cluster is made of.
     pub layout: Layout,
-    /// The longest deadtime that any node has had. Operators are told that a failover may take that long.
+    /// The longest deadtime that any node has had. The manual says that a failover may take that long.
     pub longest_deadtime: std::time::Duration,
     /// Its machines, by number.
     pub machines: Vec<Machine>,

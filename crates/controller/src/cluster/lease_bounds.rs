@@ -2,7 +2,7 @@
 //!
 //! A lease follows from its holder's deadtime. A takeover that waited only for the local one would start a resource that
 //! its owner is still serving. So each node stores the longest deadtime that a lease of another node may rest on, and waits
-//! for that. In turn, a holder uses no longer a lease than its voters have stored.
+//! for that. In turn, a holder's lease never exceeds the length that its voters have stored.
 
 use crate::cluster::Cluster;
 use crate::effects::Effects;

@@ -3,7 +3,7 @@
 //! | question | file |
 //! | --- | --- |
 //! | **may this node take over, or resume alone?** | `evidence`, `takeover`; the explanation in `waiting` |
-//! | does another machine use an address that is to be taken? | `address_probe`; the explanation and the override in `blocking` |
+//! | does another machine use an address that this node will add? | `address_probe`; the explanation and the override in `blocking` |
 //! | has a lost node of three or more stopped? | `proofs` |
 //! | how does it come into an epoch? | `join`, `refused`, `voters` |
 //! | two epochs meet: who gives way? | `split_brain`; of three and more `lost_epoch` |

@@ -45,7 +45,7 @@ pub(super) struct Sender {
 /// A frame to send, with its protocol.
 pub(super) type Frame = (u16, Vec<u8>);
 
-/// What a reply has shown about a responder.
+/// The conclusion that a reply allows about a responder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Finding {
     /// The responder is new, and should be tested at once.
