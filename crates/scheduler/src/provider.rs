@@ -1,4 +1,4 @@
-//! What the nodes have reported about the providers of `assigned::`, as far as it affects the placement (R-TAKE-19).
+//! Reads the reports on the providers of `assigned::`, as far as they affect the placement (R-TAKE-19).
 
 use crate::Alive;
 use alloc::format;
