@@ -13,6 +13,10 @@ use std::time::Instant;
 
 const USAGE: u8 = 3;
 
+fn version() -> &'static str {
+    env!("HEARTH_BUILD_VERSION")
+}
+
 fn main() -> ExitCode {
     let options = match Options::try_parse() {
         Ok(options) => options,

@@ -9,7 +9,7 @@ SIGHUP reloads the configuration; SIGTERM moves all groups away and stops hearth
 
 /// Runs services on one node of a cluster, and moves them to another if that node fails
 #[derive(Debug, Parser)]
-#[command(name = "hearthd", version = env!("HEARTH_BUILD_VERSION"), after_help = AFTER, max_term_width = 100)]
+#[command(name = "hearthd", version = crate::version(), after_help = AFTER, max_term_width = 100)]
 pub(crate) struct Options {
     /// Directory of ha.cf, haresources and authkeys
     #[arg(short = 'd', long = "directory", value_name = "DIR", default_value = "/etc/ha.d")]

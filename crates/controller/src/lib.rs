@@ -15,7 +15,7 @@
 #![forbid(unsafe_code)]
 
 #[cfg(test)]
-#[path = "../../../tests/tables/table.rs"]
+#[path = "../../../tests/cargo/tables/table.rs"]
 mod table;
 
 mod admin;

@@ -3,7 +3,7 @@
 //! Nothing of it is written by hand: from a daemon that has just started, every event is tried in every state that was
 //! found, until there are no new ones. The DC answers at once, which keeps the states few.
 
-#[path = "../../../tests/tables/table.rs"]
+#[path = "../../../tests/cargo/tables/table.rs"]
 mod grid;
 
 use crate::local::{Local, State, Why};

@@ -2,8 +2,8 @@
 //!
 //! > A peer may be running every resource until there is evidence that it is not.
 //!
-//! [`decide`] is the only place that grants a permit. `tests/tables/takeover.txt` prints its result for every input, and
-//! the two-node model in docs/model calls it.
+//! [`decide`] is the only place that grants a permit. `tests/cargo/tables/takeover.txt` prints its result for every input, and
+//! the two-node model in tests/search/model calls it.
 
 use crate::evidence::{ClusterSize, HostProbe, LocalFault, OtherRules, PeerEvidence, Pings, SignOfLife};
 use hearth_types::{PermitKind, Timestamp};

@@ -2,7 +2,7 @@
 //!
 //! A [`Lab`] is a switch with two networks and a few hosts, all made of Linux namespaces. Each host has its own
 //! network, processes, mounts and host name. A test can pull its cables, drop its packets, freeze its processes or cut
-//! its power. `hearth demo` and the tests in tests/cable use this crate.
+//! its power. `hearth demo` and the tests in tests/namespaces/cable use this crate.
 //!
 //! * [`Cluster`] writes the configuration, starts the real programs and queries their control sockets.
 //! * [`Client`] sends requests to a service and measures how long it waits.

@@ -11,7 +11,7 @@
 #![deny(unsafe_code)]
 
 #[cfg(test)]
-#[path = "../../../tests/tables/table.rs"]
+#[path = "../../../tests/cargo/tables/table.rs"]
 mod table;
 
 mod addresses;
@@ -48,7 +48,7 @@ mod resolution;
 mod rhythm;
 mod rounds;
 #[cfg(test)]
-#[path = "../../wire/tests/samples/mod.rs"]
+#[path = "../../wire/tests/wire/samples/mod.rs"]
 #[allow(dead_code, reason = "only the heartbeat and the ring are of use here")]
 mod samples;
 mod sealed;
@@ -73,6 +73,8 @@ mod waiting;
 mod watchdog;
 
 pub use daemon::run;
+#[doc(hidden)]
+pub use deploy::receive_frames;
 pub use deploy::{config_files, random_bytes, with_files};
 pub use fence_timeouts::read_fence_timeouts;
 pub use fences::foreseen as foreseen_fences;

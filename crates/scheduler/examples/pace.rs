@@ -3,7 +3,7 @@
 //!
 //!     cargo run --release -p hearth-scheduler --example pace
 
-#[path = "../tests/story/mod.rs"]
+#[path = "../tests/scheduler/story/mod.rs"]
 #[allow(dead_code, reason = "it tells more than this needs")]
 mod story;
 

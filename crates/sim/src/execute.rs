@@ -105,7 +105,7 @@ impl World {
                 self.close_watchdog(node);
             }
             Output::AdoptAddresses { .. } | Output::Guard { .. } | Output::Announce { .. } | Output::Notify(_) => {}
-            // The simulator commits no versions and runs no checks: tests/cable covers them with real programs.
+            // The simulator commits no versions and runs no checks: tests/namespaces/cable covers them with real programs.
             Output::Persist { .. }
             | Output::InstallVersion { .. }
             | Output::FromPeer { .. }

@@ -4,7 +4,7 @@ use hearth_controller::{Input, Output, Start};
 use hearth_recording::{Begin, Check, Head, Writer};
 use hearth_types::Timestamp;
 
-/// The recording of one run of a daemon, as `hearth replay` and tests/regressions take it.
+/// The recording of one run of a daemon, as `hearth replay` and tests/cargo/regressions take it.
 #[derive(Debug)]
 pub struct Recording {
     /// Node and number of its run: `a-1`.

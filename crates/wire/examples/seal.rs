@@ -6,7 +6,7 @@ use hearth_types::LinkId;
 use hearth_wire::{KeyRing, Method};
 use std::hint::black_box;
 
-const STORED: &str = include_str!("../../../tests/stored/heartbeats.txt");
+const STORED: &str = include_str!("../../../tests/cargo/stored/heartbeats.txt");
 
 fn main() {
     let words: Vec<String> = std::env::args().skip(1).collect();

@@ -115,7 +115,7 @@ async fn the_environment_is_clean_and_has_the_names_of_heartbeat() {
 #[tokio::test]
 async fn a_site_script_in_the_manner_of_drbddisk_works_unchanged() {
     let mut site = Site::new();
-    let fixtures = repository().join("tests/agents");
+    let fixtures = repository().join("tests/cargo/agents");
     site.scripts.resource_dirs.push(fixtures.join("resource.d"));
     site.scripts.env.insert("DRBDADM".into(), fixtures.join("drbdadm").display().to_string());
     site.scripts.env.insert("DRBD_STATE".into(), site.file("drbd").display().to_string());

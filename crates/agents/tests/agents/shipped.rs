@@ -67,7 +67,7 @@ fn all_are_executable_and_the_functions_are_not() {
         "IPsrcaddr",
         "MailTo",
         "SendArp",
-        // tests/clouds/run tests these five.
+        // tests/namespaces/clouds/run tests these five.
         "assigned-aws",
         "assigned-azure",
         "assigned-functions",

@@ -5,7 +5,7 @@ use hearth_cib::*;
 use hearth_graph::Management;
 
 fn stored() -> Vec<Entry> {
-    serde_json::from_str(include_str!("../../../../tests/stored/wire-6/graph.json")).unwrap()
+    serde_json::from_str(include_str!("../../../../tests/cargo/stored/wire-6/graph.json")).unwrap()
 }
 
 fn cluster() -> Cluster {
@@ -32,7 +32,7 @@ fn a_stored_graph_is_read_from_the_log_and_from_the_state() {
     }
     let json = serde_json::to_value(&it.0).unwrap();
     let sample: serde_json::Value =
-        serde_json::from_str(include_str!("../../../../tests/stored/wire-6/graph.json")).unwrap();
+        serde_json::from_str(include_str!("../../../../tests/cargo/stored/wire-6/graph.json")).unwrap();
     assert_eq!(json["graph"], sample[0]["graph"]["source"]);
     assert_eq!(json["outlooks"].to_string(), r#"[[["db","a"],"may_restart"],[["disk","a"],"stalled"]]"#);
     let record: Record = serde_json::from_value(json).unwrap();

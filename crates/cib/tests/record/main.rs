@@ -1,7 +1,7 @@
 //! The agreed state: what is accepted, what is refused, and what comes of it.
 
 mod cluster;
-#[path = "../../../../tests/tables/table.rs"]
+#[path = "../../../../tests/cargo/tables/table.rs"]
 mod table;
 
 mod attributes;

@@ -86,10 +86,10 @@ fn overrides_follow_changes_of_the_configuration() {
 #[test]
 fn stored_failure_responses_of_protocol_version_6_are_read() {
     let reports: Vec<ReportKind> =
-        serde_json::from_str(include_str!("../../../../tests/stored/wire-6/reports.json")).unwrap();
+        serde_json::from_str(include_str!("../../../../tests/cargo/stored/wire-6/reports.json")).unwrap();
     let failed = ReportKind::ActionFailed { action: OpAction::Start, code: Some(1), message: "no such volume".into() };
     assert_eq!(reports, [failed, ReportKind::Unexpected { response: MultipleActive::StopOnly }]);
     let overrides: Overrides =
-        serde_json::from_str(include_str!("../../../../tests/stored/wire-6/overrides.json")).unwrap();
+        serde_json::from_str(include_str!("../../../../tests/cargo/stored/wire-6/overrides.json")).unwrap();
     assert_eq!(overrides.duplicates_of(&"db".into(), MultipleActive::StopOnly).unwrap().nodes.len(), 2);
 }

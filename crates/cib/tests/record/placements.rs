@@ -63,7 +63,8 @@ fn a_lost_node_ends_only_the_placements_that_concern_it() {
 /// Harm: after an upgrade a node cannot read its log, or the end of an old move cancels a newer one.
 #[test]
 fn a_stored_end_of_a_placement_removes_only_the_placement_that_it_names() {
-    let end: Entry = serde_json::from_str(include_str!("../../../../tests/stored/wire-7/end-placement.json")).unwrap();
+    let end: Entry =
+        serde_json::from_str(include_str!("../../../../tests/cargo/stored/wire-7/end-placement.json")).unwrap();
     let moved_at = |index: u64, wire_version| {
         let mut it = Cluster::new(&["one"]);
         (it.0.applied, it.0.wire_version) = (Index(index - 1), wire_version);

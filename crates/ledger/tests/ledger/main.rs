@@ -1,6 +1,6 @@
 //! How machines agree on an order of entries: its beginning, its epochs, who takes part.
 
-#[path = "../../../../tests/tables/table.rs"]
+#[path = "../../../../tests/cargo/tables/table.rs"]
 mod table;
 
 mod again;

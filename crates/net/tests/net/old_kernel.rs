@@ -8,7 +8,7 @@ pub const EXPECT_FALLBACK: &str = "HEARTH_TEST_FALLBACK";
 /// Runs the selected tests with the library that is compiled with `flags`, and returns their report.
 fn run_tests(name: &str, flags: &[&str], selection: &[&str]) -> String {
     let library = format!("{}/{name}.so", env!("CARGO_TARGET_TMPDIR"));
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cable/old_kernel.c");
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/namespaces/cable/old_kernel.c");
     let compiled = Command::new("cc").args(["-shared", "-fPIC", "-O1", "-o", &library, source]).args(flags).status();
     assert!(compiled.unwrap().success());
     let output = Command::new(std::env::current_exe().unwrap())

@@ -7,7 +7,7 @@ mod rpc;
 mod store;
 
 pub use edit::{config_files, with_files};
-pub use rpc::random_bytes;
+pub use rpc::{random_bytes, receive_frames};
 
 use crate::control::MainRequest;
 use crate::messages::Post;

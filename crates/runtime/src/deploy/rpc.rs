@@ -161,6 +161,13 @@ impl Rpc {
     }
 }
 
+/// Passes the frames of a peer to a new endpoint, and returns how many carried a request. The entry point for fuzzing.
+pub fn receive_frames<'a>(frames: impl Iterator<Item = &'a [u8]>) -> usize {
+    let Ok((post, _mailbox)) = crate::messages::mailbox() else { return 0 };
+    let rpc = Rpc::new(post);
+    frames.filter_map(|frame| rpc.receive("peer".into(), frame)).count()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -71,7 +71,7 @@ mod tests {
     /// Harm: a later release cannot roll back to what an earlier one has stored.
     #[test]
     fn a_stored_version_opens() {
-        let store = Store::of(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/stored/history")));
+        let store = Store::of(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cargo/stored/history")));
         let files = store.get(store.installed().unwrap()).unwrap();
         assert!(files.ha_cf.unwrap().contains("node "));
         assert!(files.haresources.is_some() && files.crm.is_none());

@@ -137,10 +137,10 @@ mod tests {
     use super::super::table::tests::{calls, change, entry};
     use super::*;
 
-    /// Opens a sample of `tests/stored` in the run directory, or else in the state directory.
+    /// Opens a sample of `tests/cargo/stored` in the run directory, or else in the state directory.
     fn open(sample: &str, is_same_boot: bool, configured: Vec<Entry>) -> (Table, Option<Call>) {
         let directory = tempfile::tempdir().unwrap();
-        let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/stored").join(sample);
+        let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/stored").join(sample);
         std::fs::copy(sample, directory.path().join(FILE)).unwrap();
         let (here, empty) = (directory.path().to_owned(), directory.path().join("empty"));
         let (run, state) = if is_same_boot { (here, empty.clone()) } else { (empty.clone(), here) };

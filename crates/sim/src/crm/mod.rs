@@ -21,7 +21,7 @@ pub use event::{Edit, Episode, Event, Flag, Outage};
 pub use gaps::{KNOWN_GAPS, KnownGap};
 pub use journal::{Action, Ending, Entry, Fact, Instance};
 pub use judge::{Judge, Kind, Violation};
-pub use parse::CrmFile;
+pub use parse::{CrmFile, FullyInstalled};
 pub use play::{Outcome, Plan, new_world, play};
 pub use report::{report, shrink};
 pub use service::Params;

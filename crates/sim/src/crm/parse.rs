@@ -39,7 +39,7 @@ impl Layout {
 }
 
 /// A node on which every agent is installed.
-struct FullyInstalled;
+pub struct FullyInstalled;
 
 impl Environment for FullyInstalled {
     fn host_name(&self) -> String {

@@ -3,7 +3,7 @@
 //! The peer is played by the events, and says whatever a peer, an eavesdropper or a program gone wrong could say. From an
 //! end that has just been made, every event is tried in every state that was found, until there are no new ones.
 
-#[path = "../../../../tests/tables/table.rs"]
+#[path = "../../../../tests/cargo/tables/table.rs"]
 mod grid;
 
 use super::*;

@@ -1,4 +1,4 @@
-//! Runs `tests/services/run nfs` inside one Debian guest, for machines whose kernel has no NFS server.
+//! Runs `tests/hosts/services/run nfs` inside one Debian guest, for machines whose kernel has no NFS server.
 
 use super::debian::{self, HOSTS, RC};
 use super::kit::{Kit, stripped};
@@ -7,7 +7,7 @@ use super::stage::{self, Reboot, Stage};
 use super::wires::Wires;
 use std::time::{Duration, Instant};
 
-const SERVICES: &str = include_str!("../../../services/run");
+const SERVICES: &str = include_str!("../../../hosts/services/run");
 const UNIT: &str = include_str!("../../../../etc/hearthd.service");
 /// The scene has deadlines of its own; this one catches a guest that hangs.
 const TIMEOUT: Duration = Duration::from_secs(2 * 3600);
@@ -18,7 +18,7 @@ const SCENE: &str = "mount -t tmpfs tmpfs /tmp
 modprobe -a loop overlay veth bridge nf_tables nft_fib_netdev nfsd nfs nfsv4 ext4
 ln -s /usr/sbin/hearth /usr/sbin/hearthd /opt/programs/
 grep -qw nfsd /proc/filesystems || { echo 'the guest kernel has no NFS server'; exit 1; }
-SLOWNESS=10 FAULTS=$(cat /opt/faults) BASE=/debian bash /opt/tests/services/run /opt/programs nfs
+SLOWNESS=10 FAULTS=$(cat /opt/faults) BASE=/debian bash /opt/tests/hosts/services/run /opt/programs nfs
 ";
 
 /// Plays the scene with the faults in `FAULTS`, prints its output, and returns true if it passed.
@@ -33,7 +33,7 @@ pub fn play(kit: &Kit) -> anyhow::Result<bool> {
         ("/opt/faults", 0o644, std::env::var("FAULTS").unwrap_or_default().into()),
         ("/opt/etc/hearthd.service", 0o644, UNIT.into()),
         ("/opt/tests/hosts/hosts.sh", 0o644, HOSTS.into()),
-        ("/opt/tests/services/run", 0o755, SERVICES.into()),
+        ("/opt/tests/hosts/services/run", 0o755, SERVICES.into()),
         ("/opt/programs/hearth-labhost", 0o755, stripped(&kit.programs.join("hearth-labhost"))?),
     ];
     let folder = stage::create_folder()?;

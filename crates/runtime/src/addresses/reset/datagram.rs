@@ -99,7 +99,7 @@ mod tests {
     /// Harm: during an upgrade, the next owner cannot read the list of the previous one.
     #[test]
     fn the_stored_datagram_is_read_and_written_the_same() {
-        let text = include_str!("../../../../../tests/stored/client-list-1.txt");
+        let text = include_str!("../../../../../tests/cargo/stored/client-list-1.txt");
         let digits: String =
             text.lines().filter(|line| !line.starts_with('#')).flat_map(str::split_whitespace).collect();
         let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();

@@ -69,7 +69,7 @@ fn an_outage_counts_with_its_length_and_cause_and_over_a_restart() {
 /// Harm: after an upgrade the figures of a year begin anew.
 #[test]
 fn what_an_earlier_daemon_has_counted_goes_on() {
-    let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/stored");
+    let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/cargo/stored");
     let mut served = Availability::open(&stored);
     let view = &served.views(BEGIN + 10 * HOUR)[0];
     assert_eq!((&*view.group, view.since_ms), ("web", BEGIN));

@@ -1,0 +1,99 @@
+//! Pages of docs/ as manual pages: a machine on which Hearth is installed has no docs folder.
+
+use super::markdown;
+use roff::{Roff, roman};
+
+/// A manual page that is made from a page of docs/, or from one of its sections.
+#[derive(Debug)]
+pub(crate) struct Manual {
+    pub(crate) name: &'static str,
+    pub(crate) section: u8,
+    line: &'static str,
+    /// The section's heading; none: the whole page.
+    part: Option<&'static str>,
+    text: &'static str,
+}
+
+const fn format(name: &'static str, line: &'static str) -> Manual {
+    Manual { name, section: 5, line, part: Some(name), text: include_str!("../../../../docs/configuration.md") }
+}
+
+const fn guide(name: &'static str, line: &'static str, text: &'static str) -> Manual {
+    Manual { name, section: 7, line, part: None, text }
+}
+
+/// All of them. A guide is called `hearth-` and the name of its file.
+pub(crate) const MANUALS: &[Manual] = &[
+    format("ha.cf", "nodes, heartbeats and failover of a Hearth cluster"),
+    format("haresources", "what a Hearth cluster runs"),
+    format("authkeys", "keys of a Hearth cluster"),
+    format("resources.crm", "fence devices of a Hearth cluster in crm syntax"),
+    guide("hearth-tutorial", "from two machines to a failover", include_str!("../../../../docs/tutorial.md")),
+    guide("hearth-concepts", "nodes, groups, leases and epochs", include_str!("../../../../docs/concepts.md")),
+    guide("hearth-security", "authentication, encryption, permissions", include_str!("../../../../docs/security.md")),
+    guide("hearth-install", "requirements and files", include_str!("../../../../docs/install.md")),
+    guide("hearth-systems", "distributions and kernels", include_str!("../../../../docs/systems.md")),
+    guide("hearth-ansible", "installing and upgrading with Ansible", include_str!("../../../../docs/ansible.md")),
+    guide(
+        "hearth-network-tools",
+        "network managers, firewalls, SELinux",
+        include_str!("../../../../docs/network-tools.md"),
+    ),
+    guide("hearth-migration", "taking over a running cluster", include_str!("../../../../docs/migration.md")),
+    guide("hearth-from-keepalived", "coming from keepalived", include_str!("../../../../docs/from-keepalived.md")),
+    guide("hearth-from-pacemaker", "coming from Pacemaker", include_str!("../../../../docs/from-pacemaker.md")),
+    guide("hearth-from-heartbeat", "coming from Heartbeat", include_str!("../../../../docs/from-heartbeat.md")),
+    guide("hearth-recipes", "HAProxy, Patroni, conntrackd, Podman", include_str!("../../../../docs/recipes.md")),
+    guide("hearth-split-brain", "protection against two owners", include_str!("../../../../docs/split-brain.md")),
+    guide("hearth-fencing", "switching lost nodes off", include_str!("../../../../docs/fencing.md")),
+    guide("hearth-watchdog", "nodes that reset themselves", include_str!("../../../../docs/watchdog.md")),
+    guide("hearth-shared-disk", "poison pill and disk tiebreaker", include_str!("../../../../docs/shared-disk.md")),
+    guide("hearth-services", "databases and web servers", include_str!("../../../../docs/services.md")),
+    guide("hearth-storage", "DRBD, LVM, NFS, iSCSI", include_str!("../../../../docs/storage.md")),
+    guide("hearth-load-balancing", "virtual servers (LVS)", include_str!("../../../../docs/load-balancing.md")),
+    guide(
+        "hearth-addresses",
+        "clouds, routed networks, waiting clients",
+        include_str!("../../../../docs/addresses.md"),
+    ),
+    guide("hearth-operations", "moves, changes, upgrades, backups", include_str!("../../../../docs/operations.md")),
+    guide("hearth-troubleshooting", "symptoms and remedies", include_str!("../../../../docs/troubleshooting.md")),
+    guide("hearth-events", "what each event means", include_str!("../../../../docs/events.md")),
+    guide("hearth-test-your-cluster", "five tests", include_str!("../../../../docs/test-your-cluster.md")),
+    guide(
+        "hearth-watching",
+        "terminal, browser, Prometheus, load balancers",
+        include_str!("../../../../docs/watching.md"),
+    ),
+    guide("hearth-alerts", "mail and alert programs", include_str!("../../../../docs/alerts.md")),
+    guide("hearth-crm", "Pacemaker's crm syntax", include_str!("../../../../docs/crm.md")),
+    guide("hearth-crm-options", "supported options of crm syntax", include_str!("../../../../docs/crm-options.md")),
+    guide("hearth-native-agents", "addresses and file systems", include_str!("../../../../docs/native-agents.md")),
+    guide("hearth-cli", "commands, exit codes, JSON", include_str!("../../../../docs/cli.md")),
+];
+
+impl Manual {
+    /// The page for man(1).
+    pub(crate) fn render(&self) -> String {
+        let mut page = Roff::new();
+        page.control("TH", [self.name, &self.section.to_string()]);
+        page.control("SH", ["NAME"]).text([roman(format!("{} - {}", self.name, self.line))]);
+        page.control("SH", ["DESCRIPTION"]);
+        markdown::append(&mut page, self.text, self.part, &|target| self.leads_to(target));
+        let others = MANUALS.iter().filter(|other| other.name != self.name);
+        let others = others.map(|other| format!(", {}({})", other.name, other.section)).collect::<String>();
+        page.control("SH", ["SEE ALSO"]).text([roman(format!("hearth(1), hearthd(8){others}"))]);
+        page.render()
+    }
+
+    /// The manual page of a link's target, unless it is this one.
+    fn leads_to(&self, target: &str) -> Option<String> {
+        let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
+        let stem = file.strip_suffix(".md")?;
+        let page = MANUALS.iter().find(|page| match page.part {
+            Some(part) => stem == "configuration" && (anchor.is_empty() || part.replace('.', "") == anchor),
+            None => page.name.strip_prefix("hearth-") == Some(stem),
+        })?;
+        (page.name != self.name).then(|| format!("{}({})", page.name, page.section))
+    }
+}

@@ -1,0 +1,35 @@
+//! Entry points for the fuzz targets: the importers, with texts in place of files.
+
+use super::{Files, Translation, keepalived, pacemaker};
+use std::path::Path;
+
+/// A directory in which every file has the same text.
+struct SameText<'a>(&'a str);
+
+impl Files for SameText<'_> {
+    fn read(&mut self, _: &Path) -> Result<String, String> {
+        Ok(self.0.to_owned())
+    }
+
+    fn list(&mut self, _: &Path) -> Result<Vec<String>, String> {
+        Ok(vec!["extra.conf".to_owned()])
+    }
+}
+
+fn printed(translation: &Translation) -> String {
+    translation.files_text() + &translation.report_text(true)
+}
+
+/// Returns what `hearth import keepalived` prints for a pair with these files, or `None` if they cannot be parsed.
+pub fn translate_keepalived(first: &str, second: &str) -> Option<String> {
+    let read = |name, text| keepalived::Node::read(name, Path::new("keepalived.conf"), &mut SameText(text)).ok();
+    Some(printed(&keepalived::translate(&[read("lb1", first)?, read("lb2", second)?]).ok()?))
+}
+
+/// Returns what `hearth import pacemaker` prints for this corosync.conf, or `None` if it cannot be parsed. No host name
+/// is resolved.
+pub fn translate_corosync(text: &str) -> Option<String> {
+    let network = pacemaker::Network { resolve: &|host| host.parse().ok(), interface: &|_| None };
+    let cib = ("cib", "primitive web systemd:nginx\n");
+    Some(printed(&pacemaker::translate(Path::new("corosync.conf"), &mut SameText(text), cib, &network).ok()?))
+}

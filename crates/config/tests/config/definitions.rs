@@ -1,0 +1,126 @@
+//! No definition of resources.crm vanishes without a message, and its digest is the one that other versions compute.
+
+use crate::machine::Machine;
+use hearth_config::{
+    Complaint, Config, FileKind, Level, Parsed, Sources, crm_digest, digest, masked, parse, without_devices,
+};
+
+const WEB: &str = "primitive web apache";
+const DEVICE: &str = "primitive pdu stonith:fence_pdu params password=s3cr3t pcmk_host_list=\"alpha beta\"";
+
+fn read(crm: &str) -> Parsed {
+    let sources = Sources {
+        ha_cf: Some("node alpha beta\nbcast eth0\n".into()),
+        haresources: Some(String::new()),
+        authkeys: Some("auth 1\n1 sha256 of-our-own\n".into()),
+        authkeys_mode: Some(0o600),
+        crm: Some(crm.into()),
+        ..Sources::default()
+    };
+    parse(&sources, &Machine)
+}
+
+fn config(crm: &str) -> Config {
+    let parsed = read(crm);
+    parsed.config.unwrap_or_else(|| panic!("{crm}: {:#?}", parsed.complaints))
+}
+
+/// Harm: the pair runs unfenced, and the password of the device is sent to the peer as part of a resource.
+#[test]
+fn a_device_and_a_resource_are_both_read_however_they_are_pasted() {
+    let clean = config(&format!("{WEB}\n{DEVICE}\n"));
+    for text in [
+        format!("{WEB} \\\n#  op monitor interval=5\n{DEVICE}\n"),
+        format!("{DEVICE} \\\n  op monitor interval=60 \\\n  # meta target-role=Started\n  {WEB}\n"),
+        format!("{WEB}\ncrm(live)configure# {DEVICE}\n"),
+        format!("crm configure {WEB}\ncrm configure {DEVICE}\ncommit\n"),
+        format!("{WEB}\n{}  # rack 4\n", DEVICE.replace(" params", " \\\n\n  params")),
+        format!("{WEB}\n{}\n", DEVICE.replace("stonith", "STONITH")),
+    ] {
+        let pasted = config(&text);
+        assert!(pasted.cluster.fencing == clean.cluster.fencing, "{text}");
+        assert_eq!(pasted.resources, clean.resources, "{text}");
+        assert!(
+            !without_devices(&text).contains("s3cr3t") && !masked(FileKind::Crm, &text).contains("s3cr3t"),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn what_is_not_used_lets_the_daemon_start_and_blocks_changes() {
+    for (text, cause) in [
+        (format!("{WEB}\n{DEVICE}\ngroup all pdu web"), "`all` is not started"),
+        (format!("{WEB}\nrsc_template t stonith:fence_pdu\nprimitive pdu @t params pcmk_host_list=beta"), "template"),
+        (format!("{DEVICE}\nprimitive pdu apache"), "both a resource and a fence device"),
+        (format!("{DEVICE}\nclone pdus pdu meta target-role=Stopped"), "`target-role=` is not supported"),
+        (format!("{DEVICE} op monitor interval=60 \\\n  location l pdu -inf: beta"), "has no value"),
+        (format!("{DEVICE} username=“admin”"), "typographic quote"),
+        (format!("{WEB} meta critical=false"), "`critical=false` is not supported"),
+    ] {
+        let parsed = read(&text);
+        let is_named = |it: &Complaint| it.blocks_changes() && it.title.contains(cause);
+        assert!(parsed.config.is_some() && parsed.complaints.iter().any(is_named), "{text}: {:#?}", parsed.complaints);
+    }
+}
+
+/// Harm: an operator sets maintenance-mode for the groups of haresources, and they are restarted under their hands.
+#[test]
+fn options_for_resources_are_named_in_a_file_that_has_none() {
+    let levels = |text: &str| read(text).complaints.iter().map(|it| it.level).collect::<Vec<_>>();
+    assert_eq!(levels("property maintenance-mode=true"), [Level::Error]);
+    assert_eq!(levels("node beta attributes standby=on"), [Level::Error]);
+    assert_eq!(levels("rsc_defaults resource-stickiness=100"), [Level::Warning]);
+    assert_eq!(levels("property no-quorum-policy=ignore"), [Level::Note]);
+}
+
+#[test]
+fn a_comment_that_a_diagnostic_quotes_is_masked() {
+    for text in [format!("# crm configure {DEVICE}"), "primitive p stonith:fence_pdu ip=192.0.2.8 # was s3cr3t".into()]
+    {
+        assert!(!read(&text).complaints.is_empty() && !masked(FileKind::Crm, &text).contains("s3cr3t"), "{text}");
+    }
+}
+
+/// Harm: in a rolling upgrade, the old and the new daemon disagree about the same file.
+#[test]
+fn digests_are_those_of_the_released_versions() {
+    for (text, released) in [
+        ("primitive web apache \\\n  params port=\"8 0\"\n# why\n", 0xc4ee_c57a_59a0_ab8d),
+        ("primitive web apache  # the \"shop\"\ncrm configure primitive db redis\ncommit\n", 0x5811_0b81_87ee_a1b3),
+        (
+            "primitive web apache \\  # the shop\n  params port=80 \\\n\n  op monitor interval=5\n",
+            0xb0e4_be1c_0656_213b,
+        ),
+    ] {
+        assert_eq!(crm_digest(text), released, "{text}");
+        assert_eq!(crm_digest(&format!("{DEVICE}\n{text}")), released, "{text}");
+    }
+    let with_timeout = config(&format!("{WEB}\nproperty default-action-timeout=240s"));
+    assert_eq!(with_timeout.resources, config(WEB).resources);
+    assert_eq!(digest(&with_timeout).0, digest(&config(WEB)).0);
+}
+
+/// Harm: the pager stays silent after a migration from Pacemaker.
+#[test]
+fn an_alert_of_the_file_takes_effect_or_is_refused() {
+    let alerts = config(&format!("{WEB}\nalert pager /opt/page to night to {{ \"day shift\" }}\n")).cluster.alerts;
+    let [script] = &alerts.scripts[..] else { panic!("{} scripts", alerts.scripts.len()) };
+    assert_eq!((&*script.program, script.recipients.join("|")), ("/opt/page", "night|day shift".into()));
+    for wrong in
+        ["page", "/opt/page night", "/opt/page to", "/opt/page select nodes", "/opt/page to { a meta timeout=5 }"]
+    {
+        let parsed = read(&format!("{WEB}\nalert pager {wrong}\n"));
+        assert!(parsed.config.is_none() && parsed.complaints.iter().any(|it| it.code == "bad-alert"), "{wrong}");
+    }
+}
+
+/// Harm: a failed deep check that was meant to be ignored restarts the database, or a real failure is ignored.
+#[test]
+fn monitors_that_differ_in_on_fail_are_named() {
+    let is_named = |more: &str| {
+        let parsed = read(&format!("{WEB} op monitor interval=5 op monitor interval=60 {more}"));
+        parsed.complaints.iter().any(|it| it.level == Level::Warning && it.title.contains("differ in on-fail"))
+    };
+    assert!(is_named("on-fail=ignore") && !is_named("on-fail=restart") && !is_named("on-fail=block role=Promoted"));
+}

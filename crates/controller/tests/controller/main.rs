@@ -1,0 +1,4 @@
+//! The integration tests of `hearth-controller`.
+
+mod nested;
+mod stored;

@@ -1,0 +1,131 @@
+//! Every row of the option table does what it claims, judged by a dry run of the daemon's planner and executors.
+
+mod cib;
+mod examples;
+mod placement_examples;
+
+use crate::host;
+use hearth_config::{Complaint, Config, Fencing, Level};
+use hearth_dryrun::{Event, State, Trace, dry_run};
+use hearth_placement::{Context, OptionRow, Support, Values, option_rows, translate};
+use hearth_types::{FailurePolicy, NodeName};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The observable behaviour of a configuration. A dry run neither fences nor lets failures expire, so those settings are added.
+type Outcome = (Trace, Fencing, FailurePolicy);
+
+fn config(crm: &str) -> Config {
+    let parsed = host::parse(crm);
+    let is_accepted = !parsed.complaints.iter().any(Complaint::blocks_changes);
+    parsed.config.filter(|_| is_accepted).unwrap_or_else(|| panic!("{crm}\n{:#?}", parsed.complaints))
+}
+
+/// Starts the resources, lets `x` crash, and then changes a parameter of `x` and makes node b attractive for `y`.
+fn outcome(crm: &str) -> Outcome {
+    let first = config(crm);
+    let attraction = if crm.contains("primitive y ") { "\nlocation attraction y 50: b" } else { "" };
+    let second = config(&(crm.replace("level=1", "level=2") + attraction));
+    let nodes = ["a", "b"].map(NodeName::new);
+    let wait = Event::Wait(Duration::from_secs(12));
+    let events = [Event::Configure(&first), wait, Event::Crash("x", &nodes[0]), wait, Event::Configure(&second)];
+    let trace = dry_run(&State::empty(&nodes), &events, &|_, _| true).expect("the configuration is valid");
+    assert!(trace.is_settled, "{crm}");
+    (trace, first.cluster.fencing, first.failing)
+}
+
+/// Returns every spelling of a row as it is written in crm syntax, each with its name. `value` is used unless the row lists values.
+fn spellings(row: &OptionRow, value: &str) -> Vec<(String, String)> {
+    let values = match row.values {
+        Values::Words(words) => words.to_vec(),
+        Values::Is(value) => vec![if value { "true" } else { "false" }],
+        Values::Zero => vec!["0"],
+        _ => vec![value],
+    };
+    let spell = |name: &str, value: &str| match row.context {
+        Context::Action if name == "monitor" => "op monitor interval=7".to_owned(),
+        Context::Action => format!("op {name} timeout=77"),
+        Context::Rule => format!("or defined {name}"),
+        _ => format!("{name}={value}"),
+    };
+    let names = row.names.iter().map(|name| name.replace('*', "x"));
+    names.flat_map(|name| values.iter().map(|value| (name.clone(), spell(&name, value))).collect::<Vec<_>>()).collect()
+}
+
+fn some_value(row: &OptionRow) -> &'static str {
+    match row.values {
+        Values::Boolean => "false",
+        _ => "7",
+    }
+}
+
+/// Returns a description of the fault if a configuration behaves differently after a round trip through XML.
+fn check_translation(crm: &str, expected: &Outcome) -> Option<String> {
+    let translation = translate(&cib::of(crm));
+    let is_same = translation.complaints.is_empty() && outcome(&translation.text) == *expected;
+    (!is_same).then(|| format!("the XML form differs:\n{crm}\nbecame\n{}", translation.text))
+}
+
+/// Harm: an operator relies on an option that is accepted and does nothing.
+#[test]
+fn every_obeyed_option_changes_what_the_cluster_does() {
+    let mut faults = Vec::new();
+    for row in option_rows().filter(|row| matches!(row.support, Support::Obeyed { .. })) {
+        let Some((value, template)) = placement_examples::of(row).or_else(|| examples::of(row)) else {
+            faults.push(format!("{:?} {:?} {:?} has no example", row.context, row.names, row.values));
+            continue;
+        };
+        let without = outcome(&template.replace("{}", ""));
+        for (_, option) in spellings(row, value) {
+            let crm = template.replace("{}", &option);
+            let with = outcome(&crm);
+            if with == without {
+                faults.push(format!("`{option}` changes nothing in\n{crm}"));
+            }
+            faults.extend(check_translation(&crm, &with));
+        }
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n\n"));
+}
+
+#[test]
+fn every_harmless_option_changes_nothing_and_prints_its_note() {
+    let (mut faults, mut baselines) = (Vec::new(), BTreeMap::new());
+    for row in option_rows() {
+        let Support::Harmless { note } = row.support else { continue };
+        let template = examples::site(row.context);
+        let without = baselines.entry(row.context).or_insert_with(|| outcome(&template.replace("{}", "")));
+        for (name, option) in spellings(row, some_value(row)) {
+            let crm = template.replace("{}", &option);
+            let is_note =
+                |it: &Complaint| it.level == Level::Note && it.title.contains(&name) && it.title.ends_with(note);
+            if !host::parse(&crm).complaints.iter().any(is_note) {
+                faults.push(format!("`{option}` has no note in\n{crm}"));
+            } else if outcome(&crm) != *without {
+                faults.push(format!("`{option}` has an effect in\n{crm}"));
+            }
+        }
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n\n"));
+}
+
+#[test]
+fn every_refused_option_blocks_changes_and_names_its_remedy() {
+    let mut faults = Vec::new();
+    for row in option_rows() {
+        let Support::Refused { remedy } = row.support else { continue };
+        for (name, option) in spellings(row, some_value(row)) {
+            let crm = examples::site(row.context).replace("{}", &option);
+            let is_refusal = |it: &Complaint| {
+                (it.level == Level::Error || it.blocks_changes())
+                    && it.title.contains(&name)
+                    && it.help.as_deref() == Some(remedy)
+            };
+            let complaints = host::parse(&crm).complaints;
+            if !complaints.iter().any(is_refusal) {
+                faults.push(format!("`{option}` is not refused in\n{crm}\n{complaints:?}"));
+            }
+        }
+    }
+    assert!(faults.is_empty(), "{}", faults.join("\n\n"));
+}

@@ -1,0 +1,27 @@
+//! The configurations for options that select nodes: those of fence devices, node health and `clone-min`.
+
+use crate::options::examples::site;
+use hearth_placement::{Context, OptionRow};
+
+/// Returns a value for an obeyed option, and a configuration in which it makes a difference.
+pub fn of(row: &OptionRow) -> Option<(&'static str, String)> {
+    let plain = site(row.context);
+    let health = |colour: &str, more: &str| format!("node a attributes #health-disk={colour}\nnode b\n{plain}{more}");
+    Some(match (row.context, row.names[0]) {
+        (Context::Fence, "pcmk_host_check") => ("", plain.replace("a,b", "a")),
+        (Context::FenceMeta, "target-role") => ("", plain),
+        (Context::Property, "node-health-strategy") => ("", health("red", "")),
+        (Context::Property, "node-health-base") => ("-5", health("green", " node-health-strategy=progressive")),
+        (Context::Property, "node-health-red") => ("5", health("red", " node-health-strategy=progressive")),
+        (Context::Property, name @ ("node-health-green" | "node-health-yellow")) => {
+            ("-5", health(&name["node-health-".len()..], " node-health-strategy=progressive"))
+        }
+        (Context::Resource, "allow-unhealthy-nodes") => {
+            ("true", health("red", "\nlocation l x 5: a\nproperty node-health-strategy=only-green"))
+        }
+        (Context::Node, "#health*") => ("red", format!("{plain}\nproperty node-health-strategy=only-green")),
+        (Context::Clone, "clone-min") => ("3", format!("{plain}\nprimitive y Dummy\norder o Mandatory: c y")),
+        (Context::Clone, "clone-node-max") => ("2", format!("{plain} globally-unique=true clone-max=4")),
+        _ => return None,
+    })
+}

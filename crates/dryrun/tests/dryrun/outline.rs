@@ -1,0 +1,60 @@
+//! The text that the cluster state stores means the same as the file.
+
+use crate::host;
+use hearth_graph::AgreedGraph;
+use hearth_placement::{Rules, outline, read};
+use serde_json::Value;
+
+/// Returns the rules of a text without the positions in it.
+fn meaning(text: &str) -> Value {
+    fn strip(value: &mut Value) {
+        match value {
+            Value::Object(members) => {
+                members.remove("at");
+                members.values_mut().for_each(strip);
+            }
+            Value::Array(items) => items.iter_mut().for_each(strip),
+            _ => {}
+        }
+    }
+    let mut value = serde_json::to_value(Rules::new(read(text).0, 0)).unwrap();
+    strip(&mut value);
+    value
+}
+
+const PASTED: &str = r#"# the shop
+[root@a ~]# crm configure primitive db ocf:site:db password=geheim \
+    meta note='a b' params x=1 op monitor interval=5s timeout=7s \  # often
+    utilization ram=2
+rsc_template base ocf:site:web params token=geheim op start timeout=90s
+primitive web @base meta dir=c:\ params port=80
+primitive "power" stonith:fence_ipmilan passwd=geheim pcmk_host_list="a b" meta target-role=Started
+location l web rule 50: #uname eq a
+alert mail /bin/true to geheim@example.org
+order o Optional: db web
+"#;
+
+#[test]
+fn the_outline_has_the_rules_of_the_file() {
+    let cases = include_str!("pacemaker.jsonl").lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    for text in cases.map(|case| case["crm"].as_str().unwrap().to_owned()).chain([PASTED.to_owned()]) {
+        for text in [format!("{text}commit\n"), text] {
+            assert_eq!(meaning(&outline(&text)), meaning(&text), "{text}");
+        }
+    }
+}
+
+/// Harm: the password of a power switch goes over the network, and is stored on every node.
+#[test]
+fn the_outline_has_no_secrets() {
+    let misplaced =
+        "primitive pdu stonith:fence_apc op monitor interval=60 passwd=geheim\nclone all pdu params passwd=geheim\n";
+    let text = outline(&format!("{PASTED}{misplaced}"));
+    assert!(!text.contains("geheim") && text.contains("stonith:fence_apc"), "{text}");
+}
+
+#[test]
+fn the_stored_graph_equals_the_local_one() {
+    let config = host::parse(&PASTED.replace("alert ", "# ")).config.expect("a valid file");
+    assert_eq!(*AgreedGraph::compile(config.source.clone()).graph(), config.graph);
+}

@@ -1,0 +1,8 @@
+//! The integration tests of `hearth-fencer`.
+
+#[path = "../../../../tests/cargo/tables/table.rs"]
+mod table;
+
+mod tables;
+mod takeover;
+mod turns;

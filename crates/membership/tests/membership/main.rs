@@ -1,0 +1,9 @@
+//! The integration tests of `hearth-membership`.
+
+mod beat;
+#[path = "../../../../tests/cargo/tables/table.rs"]
+mod table;
+
+mod liveness;
+mod peers;
+mod tables;

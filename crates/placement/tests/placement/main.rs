@@ -1,0 +1,6 @@
+//! The integration tests of `hearth-placement`.
+
+mod options;
+mod pasted;
+mod reader;
+mod xml;

@@ -1,0 +1,97 @@
+//! Node checks choose among the nodes of a line of haresources.
+
+use crate::story::Story;
+use hearth_cib::{AttributeChange, Entry, Holder, RequestId};
+use hearth_graph::{Graph, NodeCheck};
+use hearth_types::NodeName;
+
+fn cluster(is_required: bool) -> Story {
+    let mut story = Story::default();
+    ["nodes a b", "group a web", "reload", "join a b"].into_iter().for_each(|fact| story.tell(fact));
+    story.record.wire_version = hearth_types::NEWEST_WIRE_VERSION;
+    let check = NodeCheck { attribute: "proxy".into(), is_required, schedule: Default::default() };
+    story.view.graph = Graph::default().with_checks([("web".into(), vec![check])].into());
+    story
+}
+
+/// Reports a result, lets the cluster settle, and returns the owner.
+fn report(story: &mut Story, node: &str, result: Option<&str>) -> Option<String> {
+    let node = NodeName::from(node);
+    let incarnation = story.record.nodes[&node].incarnation;
+    let number = story.record.attributes.said_by(&node, incarnation) + 1;
+    let change = AttributeChange { of: Holder::Run(node.clone()), name: "proxy".into(), value: result.map(Into::into) };
+    story.decide(Entry::Attributes { node, incarnation, number, changes: vec![change] });
+    settle(story)
+}
+
+fn settle(story: &mut Story) -> Option<String> {
+    for _ in 0..3 {
+        story.plan().actions.into_iter().for_each(|action| story.decide(action.entry));
+        story.tell("settle");
+    }
+    story.record.assignments.get(&"web".into()).map(|assignment| assignment.node.to_string())
+}
+
+#[test]
+fn a_required_check_bans_when_it_fails_and_evicts_nothing_while_it_is_unknown() {
+    let mut story = cluster(true);
+    assert_eq!(report(&mut story, "b", Some("no")), None);
+    assert_eq!(report(&mut story, "a", Some("yes")).as_deref(), Some("a"));
+    assert_eq!(report(&mut story, "b", Some("yes")).as_deref(), Some("a"));
+    assert_eq!(report(&mut story, "a", None).as_deref(), Some("a"));
+    assert_eq!(report(&mut story, "a", Some("no")).as_deref(), Some("b"));
+    assert_eq!(report(&mut story, "b", Some("no")), None);
+}
+
+#[test]
+fn a_preferred_check_outranks_stickiness_and_stops_nothing() {
+    let mut story = cluster(false);
+    assert_eq!(report(&mut story, "b", Some("no")), None, "the first placement waits for every result");
+    assert_eq!(report(&mut story, "a", Some("yes")).as_deref(), Some("a"));
+    assert_eq!(report(&mut story, "b", Some("yes")).as_deref(), Some("a"));
+    assert_eq!(report(&mut story, "a", Some("no")).as_deref(), Some("b"));
+    assert_eq!(report(&mut story, "b", Some("no")).as_deref(), Some("b"));
+}
+
+/// Harm: the service is down until a check on the standby has failed often enough.
+#[test]
+fn a_healthy_preferred_node_waits_for_no_other_result() {
+    for is_required in [true, false] {
+        assert_eq!(report(&mut cluster(is_required), "a", Some("yes")).as_deref(), Some("a"));
+        assert_eq!(report(&mut cluster(is_required), "b", Some("yes")), None, "the group prefers a");
+    }
+}
+
+/// Harm: the address stays with a dead service because it was once adopted or failed back there.
+#[test]
+fn only_an_operators_move_overrides_a_preferred_check() {
+    for (by, owner) in [
+        ("takeover by root", "a"),
+        ("move by root", "a"),
+        ("takeover by root as a drill", "a"),
+        ("move by root as a drill", "b"),
+        ("failback by root", "b"),
+        ("adoption", "b"),
+    ] {
+        let mut story = cluster(false);
+        report(&mut story, "a", Some("no"));
+        assert_eq!(report(&mut story, "b", Some("yes")).as_deref(), Some("b"));
+        let origin = NodeName::from("a");
+        let request = RequestId { incarnation: story.record.nodes[&origin].incarnation, origin, number: 1 };
+        let (groups, to) = (vec!["web".into()], Some("a".into()));
+        story.decide(Entry::Move { request, groups, to, away_from: None, by: by.into() });
+        assert_eq!(settle(&mut story).as_deref(), Some(owner), "{by}");
+    }
+}
+
+#[test]
+fn a_blocked_port_delays_a_failback_but_no_failover() {
+    let mut story = cluster(true);
+    report(&mut story, "a", Some("no"));
+    report(&mut story, "b", Some("yes"));
+    story.view.blocked_ports.insert(("web".into(), "a".into()));
+    report(&mut story, "a", Some("yes"));
+    story.tell("failback all");
+    assert_eq!(settle(&mut story).as_deref(), Some("b"));
+    assert_eq!(report(&mut story, "b", Some("no")).as_deref(), Some("a"));
+}

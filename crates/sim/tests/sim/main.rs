@@ -1,0 +1,11 @@
+//! The integration tests of `hearth-sim`.
+
+mod hunt;
+mod seeds;
+#[path = "../../../../tests/cargo/tables/table.rs"]
+mod table;
+
+mod exhaustive;
+mod scenarios;
+mod stories;
+mod swarm;

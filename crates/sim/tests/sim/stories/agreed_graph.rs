@@ -1,0 +1,46 @@
+//! Constraints hold on nodes whose file or whose view of the other nodes is outdated.
+
+use crate::stories::by_file::layout;
+use hearth_sim::layout::ms;
+use hearth_sim::{Act, Site, World};
+use hearth_types::OpAction;
+
+const BEFORE: &str = "primitive disk ocf:heartbeat:Dummy\nprimitive web ocf:heartbeat:Dummy\n\
+                      location l disk 100: a\nlocation m web 100: a\n";
+
+/// Harm: a DC with an outdated file fails a resource over to a node that the new configuration bans.
+#[test]
+fn constraints_hold_on_nodes_that_have_not_loaded_them() {
+    let mut layout = layout(BEFORE, 3);
+    let after = layout.add_crm(&format!("{BEFORE}location n disk -inf: b\ncolocation c inf: web disk\n"));
+    let mut world = World::settled(layout, 1, None);
+    world.run(ms(3000));
+    world.act(&Act::Reload(0, after));
+    world.run(ms(3000));
+    world.act(&Act::PowerOff(0));
+    world.run(ms(10_000));
+    assert_eq!(["disk", "web"].map(|id| world.site.running_on(&id.into())), [[2], [2]]);
+}
+
+/// Harm: an application starts without its disk, because the state from before a power failure shows the disk as running.
+#[test]
+fn a_dependent_does_not_trust_an_unheard_node_when_the_quorum_returns() {
+    let crm = "primitive disk ocf:heartbeat:Dummy\nprimitive web ocf:heartbeat:Dummy\n\
+               location l disk 100: b\nlocation m web 100: c\norder o Mandatory: disk web\n";
+    for seed in 0..6 {
+        let mut world = World::settled(layout(crm, 3), seed, None);
+        world.run(ms(3000));
+        [0, 1].into_iter().for_each(|node| world.act(&Act::PowerOff(node)));
+        world.run(ms(1200));
+        assert_eq!(world.site.running_on(&"web".into()), [0; 0]);
+        (0..2).for_each(|link| world.act(&Act::Cut { from: 1, to: 2, link }));
+        [0, 1].into_iter().for_each(|node| world.act(&Act::Start(node)));
+        let starts_web = |site: &Site| {
+            site.machines[2].ops.values().any(|op| op.action == OpAction::Start && op.spec.id.as_str() == "web")
+        };
+        assert!(!world.run_until(world.site.now + ms(1000), starts_web), "seed {seed}");
+        world.act(&Act::Heal);
+        assert!(world.run_until(world.site.now + ms(20_000), starts_web), "seed {seed}");
+        assert_eq!(world.site.running_on(&"disk".into()).len(), 1, "seed {seed}");
+    }
+}

@@ -1,0 +1,131 @@
+//! A replicated database is demoted before its replicas stop, and the rate of replanning is limited.
+
+use crate::stories::by_file::layout;
+use hearth_control::{AttributeOf, Request, ResourceAction};
+use hearth_sim::crm::{Action, Fact, Role, new_world};
+use hearth_sim::layout::ms;
+use hearth_sim::{Act, Site, World};
+
+/// The application makes the demotion wait, so that a replica that does not wait stops first.
+const CRM: &str = "primitive db ocf:sim:Restarting params port=1\nms dbs db\nprimitive app ocf:sim:Restarting\n\
+                   order o Mandatory: dbs:promote app:start\n";
+const OTHER: &str = "primitive other ocf:sim:Restarting\n";
+
+/// Starts a cluster, and returns it with an empty journal, together with the node of the primary.
+fn start(nodes: usize, seed: u64) -> (World, usize) {
+    let mut world = new_world(&format!("{CRM}{OTHER}"), nodes, seed, false, None);
+    (0..nodes).for_each(|node| world.act(&Act::Start(node)));
+    world.run(ms(8000));
+    let promotions = facts(&world).filter_map(|fact| match fact {
+        Fact::Ended(it, Action::Start, _) if it.role == Role::Promoted => Some(it.node),
+        _ => None,
+    });
+    let primary = promotions.last().expect("an instance is promoted");
+    world.site.journal = Some(Vec::new());
+    (world, primary)
+}
+
+fn facts(world: &World) -> impl Iterator<Item = &Fact> {
+    world.site.journal.iter().flatten().map(|entry| &entry.fact)
+}
+
+/// Runs a database on two and on three nodes, lets `stop` take it down, and checks the order.
+fn assert_demotion_is_first(stop: impl Fn(&mut World, usize)) {
+    for (nodes, origin) in [(2, 0), (2, 1), (3, 0), (3, 2)] {
+        let (mut world, _) = start(nodes, origin as u64);
+        stop(&mut world, origin);
+        world.run(ms(4000));
+        let steps: Vec<&str> = facts(&world)
+            .filter_map(|fact| match fact {
+                Fact::Ended(it, Action::Stop, _) if it.role == Role::Promoted => Some("demoted"),
+                Fact::Began(it, Action::Stop) if it.role == Role::Started && it.name == "db" => Some("stop"),
+                _ => None,
+            })
+            .collect();
+        assert_eq!(steps, [vec!["demoted"], vec!["stop"; nodes]].concat(), "{nodes} nodes, command on {origin}");
+    }
+}
+
+/// Loads another resources.crm, as `hearth configure load` does.
+fn load(world: &mut World, node: usize, text: String) {
+    let before = hearth_config::crm_digest(&world.site.layout.crm[0].text);
+    world.site.layout.add_crm(&text);
+    world.request(node, Request::Rewrite { before, text });
+}
+
+/// Harm: the primary acknowledges writes after its replicas have stopped, and another node is promoted at the next start.
+#[test]
+fn stopping_the_cluster_demotes_first() {
+    assert_demotion_is_first(|world, node| _ = world.request(node, Request::StopAll));
+}
+
+#[test]
+fn stopping_the_cluster_in_maintenance_demotes_first() {
+    assert_demotion_is_first(|world, node| {
+        load(world, node, format!("{CRM}{OTHER}property maintenance-mode=true\n"));
+        world.run(ms(2000));
+        world.request(node, Request::StopAll);
+    });
+}
+
+#[test]
+fn disabling_or_restarting_the_clone_demotes_first() {
+    for action in [ResourceAction::Stop, ResourceAction::Restart] {
+        let request = Request::Resource { action, name: "dbs".into(), wait: true };
+        assert_demotion_is_first(|world, node| _ = world.request(node, request.clone()));
+    }
+}
+
+#[test]
+fn standby_of_all_nodes_demotes_first() {
+    assert_demotion_is_first(|world, node| {
+        let standby = |node| format!("node {} attributes standby=on\n", world.site.name(node));
+        let text = world.site.nodes().map(standby).collect::<String>() + CRM + OTHER;
+        load(world, node, text);
+    });
+}
+
+#[test]
+fn removing_the_clone_demotes_first() {
+    assert_demotion_is_first(|world, node| load(world, node, OTHER.into()));
+}
+
+#[test]
+fn changing_a_parameter_demotes_first() {
+    assert_demotion_is_first(|world, node| load(world, node, CRM.replace("port=1", "port=2") + OTHER));
+}
+
+#[test]
+fn a_replica_that_stops_alone_leaves_the_primary_promoted() {
+    let (mut world, primary) = start(3, 1);
+    let replica = (primary + 1) % 3;
+    world.act(&Act::Stop(replica));
+    assert!(world.run_until(world.site.now + ms(3000), |site| !site.machines[replica].awake()));
+    assert!(!facts(&world).any(|fact| matches!(fact, Fact::Began(it, _) if it.role == Role::Promoted)));
+}
+
+fn set_attribute(world: &mut World, node: usize, name: &str, value: &str) {
+    let of = AttributeOf::Run { node: world.site.name(node).to_owned() };
+    world.request(node, Request::Attribute { of, name: name.into(), value: Some(value.into()), delay_ms: 0 });
+}
+
+/// Harm: endless replanning at real-time priority starves the host.
+#[test]
+fn a_placement_that_keeps_changing_is_throttled_and_delays_no_failover() {
+    let crm = "primitive web ocf:heartbeat:Dummy\nlocation l web 50: a\nlocation m web rule 100: near eq 1\n";
+    let mut world = World::settled(layout(crm, 3), 1, None);
+    let count = |site: &Site, name: &str| site.machines[0].events.iter().filter(|it| it.event.name == name).count();
+    for flip in 0..250 {
+        set_attribute(&mut world, 1, "near", ["0", "1"][flip % 2]);
+        world.run(ms(20));
+    }
+    let changes = count(&world.site, "group-assigned") + count(&world.site, "group-unassigned");
+    // The flips may span two windows.
+    assert!((24..=60).contains(&changes), "{changes} changes");
+    let warns = |node: usize| world.site.machines[node].events.iter().any(|it| it.event.name == "planning-throttled");
+    assert!(world.site.nodes().any(warns));
+    let runs_on = |node: usize| move |site: &Site| site.running_on(&"web".into()) == [node];
+    assert!(world.run_until(world.site.now + ms(2500), runs_on(1)), "a deferred change was lost");
+    world.act(&Act::Stop(1));
+    assert!(world.run_until(world.site.now + ms(500), runs_on(0)), "the failover was delayed");
+}

@@ -1,0 +1,99 @@
+//! What the failover of a plain pair costs in log entries, messages and writes to disk.
+
+use crate::stories::by_file::layout;
+use hearth_control::{AttributeOf, Request};
+use hearth_controller::Output;
+use hearth_sim::layout::{Layout, address, group, ms, script};
+use hearth_sim::{Act, World};
+use hearth_wire::{Message, NEWEST_VERSION};
+
+/// The costs are summed over this many seeds, because timing decides which writes are merged.
+const SEEDS: u64 = 8;
+
+/// The protocol version of release 9363d7e.
+const RELEASED: u8 = 5;
+
+const CRM: &str = "primitive vip IPaddr2 params ip=10.0.0.50 cidr_netmask=24 nic=eth0\n\
+    primitive web Dummy\ngroup site vip web\n";
+
+/// Log entries, messages other than heartbeats, and writes to disk.
+type Cost = [u64; 3];
+
+/// A name, a pair, what happens to its active node, and the cost in release 9363d7e.
+type Case = (&'static str, fn() -> Layout, fn(usize) -> Act, Cost);
+
+const CASES: [Case; 6] = [
+    ("haresources, power loss", haresources_pair, Act::PowerOff, [40, 0, 48]),
+    ("haresources, standby", haresources_pair, Act::Standby, [56, 706, 224]),
+    ("haresources, stop", haresources_pair, Act::Stop, [64, 446, 195]),
+    ("crm, power loss", crm_pair, Act::PowerOff, [48, 0, 56]),
+    ("crm, standby", crm_pair, Act::Standby, [56, 706, 224]),
+    ("crm, stop", crm_pair, Act::Stop, [64, 446, 195]),
+];
+
+fn haresources_pair() -> Layout {
+    let mut layout = Layout::new(2);
+    layout.variants = vec![vec![group(&["a"], vec![address("10.0.0.50"), script("web")])]];
+    layout
+}
+
+fn crm_pair() -> Layout {
+    layout(CRM, 2)
+}
+
+/// Returns the cost of the three seconds after the fault. `extra` runs on the standby at the moment of the fault.
+fn measure((name, pair, fault, _): Case, version: u8, extra: fn(&mut World, usize)) -> Cost {
+    let mut cost = Cost::default();
+    for seed in 0..SEEDS {
+        let mut world = World::new(pair(), seed, None);
+        (0..2).for_each(|node| world.act(&Act::Package(node, version)));
+        (0..2).for_each(|node| world.act(&Act::Start(node)));
+        world.run(ms(5000));
+        let active = world.site.running_on(&"web".into())[0];
+        let applied = |world: &World| world.site.status(1 - active).expect("the standby is running").applied;
+        let before = applied(&world);
+        world.ordered = Some(Vec::new());
+        world.act(&fault(active));
+        extra(&mut world, 1 - active);
+        world.run(ms(3000));
+        assert_eq!(world.site.running_on(&"web".into()), [1 - active], "{name}, seed {seed}");
+        cost[0] += applied(&world) - before;
+        for (_, _, output) in world.ordered.iter().flatten() {
+            match output {
+                Output::Send { message: Message::Heartbeat(_), .. } => {}
+                Output::Send { .. } => cost[1] += 1,
+                Output::Persist { .. } => cost[2] += 1,
+                _ => {}
+            }
+        }
+    }
+    cost
+}
+
+/// Harm: support for constraints and clones slows down the failover of a pair that uses neither.
+#[test]
+fn the_failover_of_a_plain_pair_costs_no_more_than_in_the_last_release() {
+    let costs = CASES.map(|case| (case.0, measure(case, RELEASED, |_, _| {}), case.3));
+    let too_high = |(_, cost, limit): &(&str, Cost, Cost)| cost.iter().zip(limit).any(|(cost, limit)| cost > limit);
+    assert!(!costs.iter().any(too_high), "case, cost and limit: {costs:?}");
+}
+
+/// A newer version takes one more entry at the start, so the same seeds draw other network delays. Those decide how many
+/// acknowledgements are merged, so only entries and writes are comparable.
+#[test]
+fn the_newest_protocol_version_needs_no_more_entries_or_writes() {
+    for case in CASES {
+        let ([entries, _, writes], [most_entries, _, most_writes]) = (measure(case, NEWEST_VERSION, |_, _| {}), case.3);
+        assert!(entries <= most_entries && writes <= most_writes, "{}: {entries} entries, {writes} writes", case.0);
+    }
+}
+
+#[test]
+fn one_more_log_entry_per_failover_exceeds_every_limit() {
+    let case = CASES[1];
+    let cost = measure(case, RELEASED, |world, node| {
+        let of = AttributeOf::Run { node: world.site.name(node).to_owned() };
+        world.request(node, Request::Attribute { of, name: "extra".into(), value: Some("1".into()), delay_ms: 0 });
+    });
+    assert!(cost.iter().zip(case.3).all(|(cost, limit)| *cost > limit), "{cost:?} against {:?}", case.3);
+}

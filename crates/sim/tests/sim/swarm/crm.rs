@@ -1,0 +1,108 @@
+//! Random crm configurations under faults and live edits.
+
+use crate::hunt::in_parallel;
+use crate::seeds::seeds;
+use crate::swarm::runs::nodes;
+use hearth_sim::Mutant;
+use hearth_sim::crm::{KNOWN_GAPS, Kind, Outcome, Plan, draw, play, report, shrink};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// The seeds of an ordinary run.
+const SEEDS: Range<u64> = 0..100;
+
+/// The seeds in which each known gap and each mutant must be seen.
+const SAMPLE: Range<u64> = 0..200;
+
+/// Writes the report and the daemons' events to a file, and returns its path.
+fn save(plan: &Plan, outcome: &Outcome) -> String {
+    let path = format!("{}/crm-seed-{}.txt", env!("CARGO_TARGET_TMPDIR"), plan.seed);
+    let text = format!("{}\nThe daemons' events:\n\n{}", report(plan, outcome), outcome.daemon_log);
+    std::fs::write(&path, text).expect("the target directory is writable");
+    path
+}
+
+/// `HEARTH_SURVEY=1` lists every failing seed instead of shrinking the first.
+#[test]
+fn whatever_fails_or_is_edited_the_daemons_obey_the_crm_configuration() {
+    let survey = std::env::var("HEARTH_SURVEY").is_ok();
+    let seeds = seeds(SEEDS);
+    println!("crm seeds {seeds:?}");
+    let failing = |seed| Some(play(&draw(seed, nodes()), None)).filter(|it| it.failures().next().is_some());
+    let failed: BTreeMap<u64, Outcome> = in_parallel(seeds, failing, if survey { usize::MAX } else { 1 });
+    let first_failures = || failed.iter().filter_map(|(seed, outcome)| Some((*seed, outcome.failures().next()?)));
+    if survey {
+        for (seed, violation) in first_failures() {
+            println!("{seed}: {violation} ({})", save(&draw(seed, nodes()), &failed[&seed]));
+        }
+        assert!(failed.is_empty(), "{} seeds failed", failed.len());
+    }
+    if let Some((seed, violation)) = first_failures().next() {
+        let small = shrink(&draw(seed, nodes()), violation.kind);
+        let outcome = play(&small, None);
+        let size = nodes().map_or_else(String::new, |nodes| format!("HEARTH_NODES={nodes} "));
+
+        panic!(
+            "crm seed {seed}: {violation}\nTo repeat: {size}HEARTH_SEEDS={seed}..{} ./run swarm\n\n\
+             The smallest failing run found:\n{}\nWith the daemons' events: {}",
+            seed + 1,
+            report(&small, &outcome),
+            save(&small, &outcome)
+        );
+    }
+}
+
+/// Seeds outside the sample that show a gap which is too rare for it.
+const RARE_GAPS: [u64; 3] = [245, 293, 372];
+
+/// Harm: a gap that was closed stays on the list, and hides the same fault when it returns.
+#[test]
+fn every_known_gap_still_occurs() {
+    let mut unseen: Vec<_> = KNOWN_GAPS.iter().collect();
+    for seed in RARE_GAPS.into_iter().chain(SAMPLE) {
+        let violations = play(&draw(seed, None), None).violations;
+        unseen.retain(|gap| violations.iter().all(|violation| violation.known_gap() != Some(gap)));
+        if unseen.is_empty() {
+            return;
+        }
+    }
+    panic!("remove these from KNOWN_GAPS in crates/sim/src/crm/gaps.rs: {unseen:#?}");
+}
+
+/// Each defect, and the violations that it must cause outside the known gaps.
+const MUTANTS: [(Mutant, &[Kind]); 13] = [
+    (Mutant::StopLies, &[Kind::RunsTwice]),
+    (Mutant::PromotesTooMany, &[Kind::TooManyPromoted]),
+    (Mutant::StartsTwice, &[Kind::OverlappingActions]),
+    (Mutant::IgnoresOrders, &[Kind::EarlyStart, Kind::EarlyStop, Kind::OutOfSequence, Kind::NotRestarted]),
+    (Mutant::RestartsForMeta, &[Kind::NeedlessStop]),
+    (Mutant::IgnoresManagement, &[Kind::UnmanagedTouched]),
+    (Mutant::MonitorsFail, &[Kind::Restless]),
+    (Mutant::StartsOneInstance, &[Kind::NotRunning]),
+    (Mutant::IgnoresLocations, &[Kind::Misplaced]),
+    (Mutant::IgnoresColocations, &[Kind::Misplaced]),
+    (Mutant::IgnoresParameters, &[Kind::StaleParameters]),
+    (Mutant::StatusStandsStill, &[Kind::WrongStatus, Kind::WrongHealth]),
+    (Mutant::GivesNoReasons, &[Kind::WrongReason]),
+];
+
+#[test]
+fn the_crm_judge_catches_every_mutant() {
+    let mut missed = Vec::new();
+    for (mutant, kinds) in MUTANTS {
+        let mut unseen = kinds.to_vec();
+        for seed in SAMPLE {
+            let plan = draw(seed, None);
+            let outcome = play(&plan, Some(mutant));
+            let is_seen = |outcome: &Outcome, kind: Kind| outcome.failures().any(|it| it.kind == kind);
+            // A violation that also occurs without the mutant proves nothing.
+            unseen.retain(|kind| !is_seen(&outcome, *kind) || is_seen(&play(&plan, None), *kind));
+            if unseen.is_empty() {
+                println!("{mutant:?} is caught by seed {seed}");
+                break;
+            }
+        }
+        missed.extend(unseen.into_iter().map(|kind| (mutant, kind)));
+    }
+    assert!(missed.is_empty(), "not caught: {missed:?}");
+}

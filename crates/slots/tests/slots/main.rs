@@ -1,0 +1,5 @@
+//! The integration tests of `hearth-slots`.
+
+mod board;
+mod claims;
+mod keepers;

@@ -1,0 +1,7 @@
+//! The integration tests of `hearth-wire`.
+
+mod samples;
+
+mod channel;
+mod decoders;
+mod vectors;

@@ -1,0 +1,4 @@
+//! Tests of the programs that need no privileges.
+
+mod cli;
+mod regressions;

@@ -1,0 +1,9 @@
+//! Checks that only read the repository. They depend on no crate of the product, so they build in seconds.
+
+mod events;
+mod licences;
+mod tidy;
+
+fn root() -> std::path::PathBuf {
+    std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
+}

@@ -1,0 +1,26 @@
+//! The program of `./run fuzz`. It fuzzes the target that `HEARTH_FUZZ` names, after it has written that target's seeds
+//! into the directory `HEARTH_FUZZ_CORPUS`.
+#![cfg_attr(feature = "libfuzzer", no_main)]
+
+use hearth_fuzz::{TARGETS, Target};
+use std::sync::LazyLock;
+
+static TARGET: LazyLock<&Target> = LazyLock::new(|| {
+    let name = std::env::var("HEARTH_FUZZ").unwrap_or_default();
+    TARGETS.iter().find(|target| target.name == name).expect("HEARTH_FUZZ names a target")
+});
+
+fn write_seeds() {
+    let Some(corpus) = std::env::var_os("HEARTH_FUZZ_CORPUS") else { return };
+    for (index, seed) in TARGET.seeds.iter().enumerate() {
+        std::fs::write(std::path::Path::new(&corpus).join(format!("seed-{index}")), seed).expect("a writable corpus");
+    }
+}
+
+libfuzzer_sys::fuzz_target!(init: write_seeds(), |bytes: &[u8]| (TARGET.run)(bytes));
+
+#[cfg(not(feature = "libfuzzer"))]
+fn main() {
+    eprintln!("This program was built without libFuzzer. Use ./run fuzz.");
+    std::process::exit(2);
+}

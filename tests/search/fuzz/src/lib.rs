@@ -1,0 +1,76 @@
+//! Fuzz targets for the input that peers and files provide. No input may make one of them panic.
+#![forbid(unsafe_code)]
+
+mod channel_receive;
+mod corosync_conf;
+mod deploy_message;
+mod frame_open;
+mod keepalived_conf;
+mod ledger_message;
+mod message_decode;
+mod peer_message;
+mod recording;
+mod request;
+mod running_node;
+mod serial_receive;
+mod shared_disk;
+mod state_file;
+
+/// One fuzz target.
+pub struct Target {
+    /// The name for `./run fuzz`.
+    pub name: &'static str,
+    /// Handles one input.
+    pub run: fn(&[u8]),
+    /// Valid inputs from which the fuzzer starts.
+    pub seeds: &'static [&'static str],
+}
+
+/// All targets.
+pub const TARGETS: &[Target] = &[
+    Target { name: "channel_receive", run: channel_receive::run, seeds: &[] },
+    Target { name: "corosync_conf", run: corosync_conf::run, seeds: corosync_conf::SEEDS },
+    Target { name: "deploy_message", run: deploy_message::run, seeds: deploy_message::SEEDS },
+    Target { name: "frame_open", run: frame_open::run, seeds: &[] },
+    Target { name: "keepalived_conf", run: keepalived_conf::run, seeds: keepalived_conf::SEEDS },
+    Target { name: "ledger_message", run: ledger_message::run, seeds: &[] },
+    Target { name: "message_decode", run: message_decode::run, seeds: &[] },
+    Target { name: "peer_message", run: peer_message::run, seeds: &[] },
+    Target { name: "recording", run: recording::run, seeds: &[] },
+    Target { name: "request", run: request::run, seeds: request::SEEDS },
+    Target { name: "running_node", run: running_node::run, seeds: &[] },
+    Target { name: "serial_receive", run: serial_receive::run, seeds: &[] },
+    Target { name: "shared_disk", run: shared_disk::run, seeds: &[] },
+    Target { name: "state_file", run: state_file::run, seeds: &[] },
+];
+
+/// Applies edits of three bytes each to `data`: a position and a new byte. The three highest values insert the largest
+/// numbers in CBOR or JSON instead, which single bytes cannot produce.
+fn edit(data: &mut Vec<u8>, edits: &[u8]) {
+    for &[high, low, value] in edits.as_chunks().0 {
+        let Some(at) = usize::from(u16::from_be_bytes([high, low])).checked_rem(data.len()) else { return };
+        let replacement: &[u8] = match value {
+            0xff => b"\x1b\xff\xff\xff\xff\xff\xff\xff\xff",
+            0xfe => b"\x1a\xff\xff\xff\xff",
+            0xfd => b"18446744073709551615",
+            _ => &[value],
+        };
+        data.splice(at..=at, replacement.iter().copied());
+    }
+}
+
+/// Keeps the targets working between two runs of the fuzzer.
+#[test]
+fn every_target_survives_edited_seeds_and_short_inputs() {
+    for target in TARGETS {
+        let mut rng = hearth_sim::Rng::new(1, target.name);
+        for round in 0..300 {
+            let mut input: Vec<u8> = (0..3 * (round % 4)).map(|_| rng.below(256) as u8).collect();
+            if !target.seeds.is_empty() {
+                let edits = std::mem::replace(&mut input, rng.pick(target.seeds).as_bytes().to_vec());
+                edit(&mut input, &edits);
+            }
+            (target.run)(&input);
+        }
+    }
+}
