@@ -19,6 +19,8 @@ scene_everyday() {
     on web2 sh -c 'hearth key rotate && hearth rollback --yes && ! grep deadtime /etc/ha.d/ha.cf'
     switch_off web2
     within 30 "web2 is reported offline" on web1 sh -c 'hearth status | head -n 1 | grep offline'
+    # This takes the longer deadtime of before the rollback, and no change is possible until then.
+    within 30 "web1 continues alone" on web1 sh -c 'hearth status | grep "without its peer"'
     on web1 sh -c "echo 'web1 10.77.0.51/24/eth0 name::mail' >>$resources; hearth apply --yes"
     boot web2
     within 60 "web2 has received the files" on web2 grep mail $resources
