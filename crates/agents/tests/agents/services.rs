@@ -92,6 +92,7 @@ async fn a_stop_is_done_before_the_service_has_ended() {
 /// Harm: a database that somebody has stopped with a signal holds up its restart, and a move, for as long as its stop may take, and
 /// is killed then.
 #[tokio::test]
+#[ignore = "needs root: ./run test"]
 async fn a_service_that_hangs_by_a_signal_stops_in_order() {
     let serve = r#"trap 'echo whole >"$SITE/data"; exit' TERM; echo $$ >"$SITE/pid"; while :; do sleep 0.05; done"#;
     let patient = SERVICE.replace("; exit 0", "; until [ -e \"$SITE/data\" ]; do sleep 0.05; done");
@@ -116,6 +117,7 @@ async fn a_service_that_hangs_by_a_signal_stops_in_order() {
 /// Harm: a disk that is served to others cannot be stopped, because the server that its agent asks for that hangs by a signal: the
 /// group stays down.
 #[tokio::test]
+#[ignore = "needs root: ./run test"]
 async fn a_stop_waits_for_another_service_that_hangs_by_a_signal() {
     let serve = r#"echo $$ >"$SITE/pid"; while :; do [ ! -e "$SITE/asked" ] || : >"$SITE/done"; sleep 0.05; done"#;
     let site = serving(serve);

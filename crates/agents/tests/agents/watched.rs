@@ -20,6 +20,7 @@ fn monitor() -> OpRequest {
 
 /// Harm: a hundred units cost a tenth of a core, for nothing; or one that has ended counts as running for a minute.
 #[tokio::test]
+#[ignore = "needs root: ./run test"]
 async fn systemd_is_asked_for_a_unit_that_runs_only_now_and_then() {
     let mut site = Site::new();
     let tools = site.file("bin");
