@@ -43,11 +43,14 @@ impl Lease {
         out: &mut Vec<Output>,
     ) {
         let hold = keep.hold(now, lease);
-        if serving.is_empty() || hold.is_zero() {
+        if hold.is_zero() || (serving.is_empty() && !self.holding) {
             return;
         }
-        self.served_until = now + hold;
-        out.push(Output::GateTick { resources: serving, decided_at: now, hold });
+        if !serving.is_empty() {
+            self.served_until = now + hold;
+            out.push(Output::GateTick { resources: serving, decided_at: now, hold });
+        }
+        // A node without addresses needs the note too, or its next daemon would restart its services (R-TAKE-4).
         if self.confirmed {
             // The peer counts deadtime from a packet that left no earlier than this: a lease from here is before it.
             let until = match keep {
