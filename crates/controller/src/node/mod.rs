@@ -24,7 +24,7 @@ use crate::report::view::View;
 use crate::requests::Requests;
 use crate::resources::Resources;
 use crate::{Input, Output, TimerKind};
-use hearth_executor::ExecutorInput;
+use hearth_executor::{ExecutorInput, Rights};
 use hearth_types::{OpAction, Timestamp};
 use hearth_wire::Message;
 use serde::{Deserialize, Serialize};
@@ -139,9 +139,20 @@ impl Node {
             }
             if gap > self.cluster.lease() {
                 self.lease.paused(&mut self.cluster, &mut self.fx, now, gap);
+                self.withdraw_start_right(now);
             }
         }
         self.cluster.wake(now);
+    }
+
+    /// Stops the executor from starting anything before it handles the first input after a pause. The peer may have taken over.
+    fn withdraw_start_right(&mut self, now: Timestamp) {
+        let Some(previous) = self.resources.told_rights().filter(|rights| rights.start) else { return };
+        if !self.epoch.rights(&self.cluster, &self.lease, now).start {
+            let rights = Rights { start: false, not_after: None, ..previous };
+            self.resources.note_rights(rights);
+            self.tell(now, ExecutorInput::Rights(rights));
+        }
     }
 
     fn take(&mut self, now: Timestamp, input: Input) {

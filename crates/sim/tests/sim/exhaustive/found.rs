@@ -85,3 +85,21 @@ fn a_sole_owner_that_was_frozen_restarts_nothing_when_its_peer_joins() {
          run 2299869us",
     );
 }
+
+#[test]
+fn a_thawed_node_does_not_restore_an_address_that_its_peer_has_taken_over() {
+    // R-MEM-5: the loss of the address is the first input after the thaw.
+    must_be_well(
+        false,
+        "start a
+         start b
+         run 2500000us
+         standby a
+         run 18665us
+         freeze b
+         run 4us
+         dies b 10.0.0.50
+         run 699995us
+         thaw b",
+    );
+}
