@@ -2,7 +2,7 @@
 
 use alloc::format;
 use alloc::string::String;
-use hearth_cib::{Failure, MemberState, Record};
+use hearth_cib::{ATTRIBUTES_FROM, Failure, MemberState, Record};
 use hearth_graph::NodeCheck;
 use hearth_types::{FailureScope, GroupSpec, NodeName, OnFail, OpAction, ResourceKind, ResourceSpec};
 
@@ -135,7 +135,9 @@ pub(crate) fn check_results<'a>(
     (group, node): (&GroupSpec, &'a NodeName),
     is_required: bool,
 ) -> impl Iterator<Item = (&'a str, Option<bool>)> + Clone + use<'a> {
-    let checks = view.graph.checks().get(&group.id).into_iter().flatten();
+    // An older protocol version carries no results, so a plan would wait for ever. The assigned node still obeys its own checks.
+    let has_results = record.wire_version >= ATTRIBUTES_FROM;
+    let checks = view.graph.checks().get(&group.id).filter(|_| has_results).into_iter().flatten();
     let names = checks.filter(move |check| check.is_required == is_required).map(|check| check.attribute.as_str());
     names.map(move |name| (name, NodeCheck::result(record.attribute(node, name))))
 }

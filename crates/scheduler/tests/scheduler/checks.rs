@@ -95,3 +95,13 @@ fn a_blocked_port_delays_a_failback_but_no_failover() {
     assert_eq!(settle(&mut story).as_deref(), Some("b"));
     assert_eq!(report(&mut story, "b", Some("no")).as_deref(), Some("a"));
 }
+
+/// Harm: a new cluster keeps an old protocol version until all nodes have joined, and the group runs nowhere until then.
+#[test]
+fn a_group_does_not_wait_for_results_that_the_protocol_cannot_carry() {
+    for is_required in [true, false] {
+        let mut story = cluster(is_required);
+        story.record.wire_version = hearth_cib::ATTRIBUTES_FROM - 1;
+        assert_eq!(settle(&mut story).as_deref(), Some("a"));
+    }
+}
