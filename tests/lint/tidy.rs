@@ -70,14 +70,28 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("recording", &["types", "wire", "controller"]),
-    ("sim", &["types", "wire", "config", "control", "slots", "controller", "recording"]),
+    ("duties", &["types", "config", "controller"]),
+    ("sim", &["types", "wire", "config", "control", "slots", "controller", "duties", "recording"]),
     ("net", &["types"]),
     ("agents", &["types", "net"]),
     ("lvs", &["net", "agents", "director"]),
     ("lab", &["types", "control"]),
     (
         "runtime",
-        &["types", "wire", "config", "director", "control", "slots", "controller", "recording", "net", "agents", "lvs"],
+        &[
+            "types",
+            "wire",
+            "config",
+            "director",
+            "control",
+            "slots",
+            "controller",
+            "duties",
+            "recording",
+            "net",
+            "agents",
+            "lvs",
+        ],
     ),
     ("hearth", &["cli", "runtime"]),
     (
@@ -114,7 +128,7 @@ const PARTS: &[&[&str]] = &[
     &["report"],
     &["idle"],
     &["node"],
-    &["start", "controller", "checkpoint", "input", "output"],
+    &["start", "controller", "checkpoint", "invariants", "input", "output"],
 ];
 
 /// Crates without the standard library.
@@ -136,7 +150,7 @@ const CORE: &[&str] = &[
 ];
 
 /// Crates that must be deterministic though they use the standard library.
-const DETERMINISTIC: &[&str] = &["ledger", "controller", "recording", "sim"];
+const DETERMINISTIC: &[&str] = &["ledger", "controller", "duties", "recording", "sim"];
 
 /// Clauses of docs/protocol.md that no test proves, each with its reason. Exactly those marked "(later" there.
 const LATER: &[(&str, &str)] = &[];

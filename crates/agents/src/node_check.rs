@@ -2,7 +2,7 @@
 
 use crate::check::ask;
 use crate::script::Scripts;
-use hearth_types::resource::check::{Check, Schedule};
+use hearth_types::resource::check::{Check, Hysteresis, Schedule};
 use nix::net::if_::InterfaceFlags;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,28 +11,6 @@ use tokio::time::MissedTickBehavior;
 
 /// The kernel keeps this many bytes of a process name.
 const COMM_MAX: usize = 15;
-
-/// Counts results in a row.
-struct Hysteresis {
-    schedule: Schedule,
-    /// `None` until the first success, or until `fall` failures.
-    passes: Option<bool>,
-    /// The latest result, and how often it has occurred in a row.
-    streak: (bool, u32),
-}
-
-impl Hysteresis {
-    /// Records a result. Returns true if it changes the state. A result that `is_certain` needs no repetition.
-    fn record(&mut self, passes: bool, is_certain: bool) -> bool {
-        self.streak = (passes, if self.streak.0 == passes { self.streak.1.saturating_add(1) } else { 1 });
-        let needed = match (passes, self.passes) {
-            (true, None) => 1,
-            (true, Some(_)) => self.schedule.rise,
-            (false, _) => self.schedule.fall,
-        };
-        (is_certain || self.streak.1 >= needed) && self.passes.replace(passes) != Some(passes)
-    }
-}
 
 /// Runs the check of a word such as `needs::process:haproxy` once.
 ///
@@ -53,7 +31,7 @@ pub async fn watch(
     let args = Check::arguments(word);
     let process =
         Check::of(&args).ok().and_then(|check| if let Check::Process(name) = check { Some(name) } else { None });
-    let mut state = Hysteresis { schedule, passes: None, streak: (true, 0) };
+    let mut state = Hysteresis::new(schedule);
     let mut ticks = tokio::time::interval(schedule.interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -63,7 +41,7 @@ pub async fn watch(
         if state.record(result.is_ok(), false) {
             report(result);
         }
-        if let Some(name) = process.filter(|_| state.passes == Some(true))
+        if let Some(name) = process.filter(|_| state.passes() == Some(true))
             && let Some(reason) = last_exit(name).await
             && state.record(false, true)
         {
@@ -111,29 +89,4 @@ pub(crate) fn carrier(interface: &str) -> Result<(), String> {
         all.find(|it| it.interface_name == interface).ok_or_else(|| format!("there is no interface {interface}"))?;
     let has_link = found.flags.contains(InterfaceFlags::IFF_UP | InterfaceFlags::IFF_RUNNING);
     if has_link { Ok(()) } else { Err(format!("no link on {interface}")) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Returns a letter for each result: `P` or `F` where the state changes, else `.`.
-    fn changes(results: &str) -> String {
-        let schedule = Schedule { rise: 2, fall: 3, ..Schedule::default() };
-        let mut state = Hysteresis { schedule, passes: None, streak: (true, 0) };
-        let change = |result| match (state.record(result == '+', result == '!'), result) {
-            (false, _) => '.',
-            (true, '+') => 'P',
-            (true, _) => 'F',
-        };
-        results.chars().map(change).collect()
-    }
-
-    #[test]
-    fn only_results_in_a_row_change_the_state() {
-        assert_eq!(changes("+--+---+-++"), "P.....F...P");
-        assert_eq!(changes("--+"), "..P", "a restarted daemon evicts nothing for one failure");
-        assert_eq!(changes("----+"), "..F..");
-        assert_eq!(changes("+!-++"), "PF..P", "an exit counts at once");
-    }
 }

@@ -5,6 +5,7 @@ use crate::fence::exit;
 use crate::process::{self, Invocation};
 use crate::reason::said;
 use crate::script::{self, Scripts};
+use hearth_types::address::Location;
 use hearth_types::{
     AddressSpec, AgentClass, OnStopFail, OpAction, OpId, OpOptions, OpOutcome, OpRequest, OpTimeouts, ResourceKind,
     ResourceSpec, ScriptName,
@@ -13,17 +14,6 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The destination to which a provider sends the packets for an address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Location {
-    /// To this node.
-    Here,
-    /// To another machine.
-    Elsewhere,
-    /// To no machine.
-    Nowhere,
-}
 
 /// A program or OCF agent, and the address that it assigns. Dropping a call ends its processes.
 #[derive(Clone, Copy, Debug)]

@@ -128,7 +128,6 @@ const DISPLAYED: &[(ChangeKind, &str)] = &[
 ];
 
 fn fill(template: &str, values: &[impl Display]) -> String {
-    debug_assert_eq!(template.matches(PLACEHOLDER).count(), values.len(), "{template}");
     let (mut text, mut values) = (String::new(), values.iter());
     for literal in template.split(PLACEHOLDER) {
         text.push_str(literal);
@@ -140,6 +139,8 @@ fn fill(template: &str, values: &[impl Display]) -> String {
 impl Record {
     /// Records the latest change. `values` are those of the kind's template, in order.
     pub(crate) fn note(&mut self, kind: ChangeKind, values: &[&dyn Display]) {
+        // Both counts are fixed by the calling code, so no entry can break this.
+        assert_eq!(kind.template().matches(PLACEHOLDER).count(), values.len(), "{}", kind.template());
         self.last_change = Some(Change { index: self.applied, text: fill(kind.template(), values) });
     }
 

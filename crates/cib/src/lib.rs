@@ -7,7 +7,7 @@
 //! The crate does not track node liveness, choose a placement (the scheduler does) or replicate the log (the ledger
 //! does). It has no clock. Its input is decided [`Entry`]s in index order.
 //!
-//! Invariants:
+//! Invariants ([`Record::check_invariants`] has the complete list):
 //! * `apply` is deterministic and accepts any input. A rejected entry changes only `applied`.
 //! * An exclusive resource is assigned to one node and may be active on at most one. The exceptions are a live
 //!   migration, and a node that reports having found the resource running.
@@ -27,6 +27,7 @@ mod digest;
 mod duplicates;
 mod entry;
 mod graph;
+mod invariants;
 mod limits;
 mod list;
 mod maintenance;

@@ -8,7 +8,7 @@
 //! may continue without its peer) and `lease/rules.rs` (whether it may keep its resources). docs/architecture.md
 //! follows a failover through the code.
 //!
-//! Invariants:
+//! Invariants ([`InvariantChecker`] checks those of the cluster state, the lease and the executor):
 //! * A pause of this node is evaluated before anything else in an input (R-MEM-5).
 //! * An output that depends on a write follows that write's [`Output::Persist`] (R-LEDGER-3).
 //! * Every action has an [`Event`] with a cause.
@@ -30,6 +30,7 @@ mod epoch;
 mod fencing;
 mod idle;
 mod input;
+mod invariants;
 mod later;
 mod lease;
 mod node;
@@ -49,6 +50,7 @@ pub use hearth_executor::AddressChange;
 pub use hearth_ledger::Draft;
 pub use hearth_scheduler::{ForeignAddress, Wished};
 pub use input::{Carrier, Input};
+pub use invariants::InvariantChecker;
 pub use later::Later;
 pub use lease::batched::{PulseStep, Pulsed};
 pub use lease::disk_claim::{TiebreakerOrder, TiebreakerSeen};

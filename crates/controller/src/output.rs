@@ -150,7 +150,7 @@ pub enum Output {
         /// JSON text.
         text: Draft,
     },
-    /// Until when the next daemon may tick for these addresses (R-TAKE-4); written at each tick, cheap. Overtakes Persist.
+    /// The end of the lease that the next daemon inherits (R-TAKE-4); written at each tick, cheap. Overtakes Persist.
     VolatileLease {
         /// End of the right.
         until: Timestamp,

@@ -279,7 +279,7 @@ impl Executor {
         &self.running
     }
 
-    fn addresses(&self) -> impl Iterator<Item = &ResourceId> {
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = &ResourceId> {
         let answers = |(_, it): &(&ResourceId, &Local)| {
             let stays = matches!(it.state, State::Running | State::Gone) && !it.doing(OpAction::Stop);
             it.is_address() && (stays || it.doing(OpAction::Start)) && !self.is_found_address(it)

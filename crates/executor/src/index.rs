@@ -341,6 +341,15 @@ impl Executor {
         }
     }
 
+    /// Returns true if the index has this resource's present operation and state. A missing index is rebuilt before it is used.
+    pub(crate) fn is_indexed(&self, id: &ResourceId, local: &Local) -> bool {
+        let is_current = |entry: &Entry| {
+            entry.op == local.op.as_ref().map(|op| op.id)
+                && (entry.unknown, entry.held) == (local.state == State::Unknown, local.is_held())
+        };
+        self.index.facts.is_none() || self.index.behind || self.index.entries.get(id).is_some_and(is_current)
+    }
+
     /// When something is due next, and why.
     pub(crate) fn first_due(&self) -> Option<(Timestamp, ExecutorTimer)> {
         if self.index.behind {

@@ -7,7 +7,7 @@
 //! The caller evaluates the lease and passes the result as [`Rights`], runs the operations, and probes the network for
 //! an address when [`ExecutorOutput::NeedWire`] requests that.
 //!
-//! Invariants:
+//! Invariants (see also [`Executor::check_invariants`]):
 //! * Nothing is started or stopped until every resource has been probed.
 //! * A start needs the right to run resources, and an assignment in the cluster state that no report of this node has
 //!   used up (R-TAKE-1).
@@ -31,6 +31,7 @@ mod executor;
 mod failing;
 mod finish;
 mod index;
+mod invariants;
 mod io;
 mod local;
 mod management;

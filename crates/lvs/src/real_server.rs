@@ -112,7 +112,7 @@ fn change(ip: IpAddr, add: bool) -> io::Result<()> {
     };
     let mut header = vec![family as u8, length, 0, 0];
     header.extend_from_slice(&lo.index.to_ne_bytes());
-    debug_assert_eq!(header.len(), ADDRESS_HEADER);
+    assert_eq!(header.len(), ADDRESS_HEADER);
     let (kind, flags) = if add { (libc::RTM_NEWADDR, CREATE | REPLACE) } else { (libc::RTM_DELADDR, 0) };
     order(kind, flags, &header, |out| {
         out.attribute(libc::IFA_LOCAL, &bytes);

@@ -95,6 +95,8 @@ pub(crate) struct Loop {
     are_duties_stale: bool,
     /// The earliest time at which they are computed again.
     duties_due_at: Timestamp,
+    /// Present if `HEARTH_CHECK_INVARIANTS` is set, as it is in the tests.
+    invariants: Option<hearth_controller::InvariantChecker>,
     halted: bool,
 }
 
@@ -123,6 +125,7 @@ impl Loop {
             holds_resources: false,
             are_duties_stale: true,
             duties_due_at: Timestamp::ZERO,
+            invariants: std::env::var_os("HEARTH_CHECK_INVARIANTS").map(|_| Default::default()),
             halted: false,
         };
         let mut voice = this.core.voice.take();

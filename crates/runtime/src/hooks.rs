@@ -4,7 +4,6 @@
 //! A hook that has left the configuration is *retired*: it gets a last call, `STOP`, once its group is not running on this node.
 
 mod store;
-mod table;
 
 use crate::clock;
 use crate::messages::Post;
@@ -12,13 +11,13 @@ use hearth_agents::process::Leader;
 use hearth_agents::script::Scripts;
 use hearth_config::Config;
 use hearth_controller::{HookState, Input, Notification};
+use hearth_duties::hooks::{Change, Entry, Table};
 use hearth_types::{ResourceId, Timestamp};
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::Path;
 use std::time::Duration;
 use store::{Call, Store};
-use table::{Entry, Table};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
@@ -27,17 +26,14 @@ const WAITING_MAX: usize = 4096;
 /// How long the daemon waits for the last calls when it exits.
 const LAST_CALLS: Duration = Duration::from_secs(60);
 
-enum Change {
-    /// The configured hooks, and the environment of their calls.
-    Configured(Vec<Entry>, Vec<(OsString, OsString)>),
-    State(Notification),
-    /// None of these members of a former group is running.
-    Stopped(BTreeSet<ResourceId>),
-}
+/// The environment of the calls.
+type Environment = Vec<(OsString, OsString)>;
+/// A change, and the new environment if the files were reloaded.
+type Message = (Change, Option<Environment>);
 
 /// The handle of the task that calls the hooks.
 pub(crate) struct Hooks {
-    changes: mpsc::UnboundedSender<Change>,
+    changes: mpsc::UnboundedSender<Message>,
     worker: JoinHandle<()>,
 }
 
@@ -52,16 +48,16 @@ impl Hooks {
 
     /// Uses the hooks of reloaded files. Must be called before the controller gets those files.
     pub(crate) fn reconfigure(&self, config: &Config, scripts: &Scripts) {
-        self.send(Change::Configured(Entry::all_of(config), environment(scripts)));
+        self.send(Change::Configured(Entry::all_of(config)), Some(environment(scripts)));
     }
 
     pub(crate) fn notify(&self, change: Notification) {
-        self.send(Change::State(change));
+        self.send(Change::State(change), None);
     }
 
     /// Handles [`hearth_controller::Output::MembersStopped`].
     pub(crate) fn on_members_stopped(&self, members: BTreeSet<ResourceId>) {
-        self.send(Change::Stopped(members));
+        self.send(Change::Stopped(members), None);
     }
 
     /// Waits for the last calls.
@@ -72,25 +68,25 @@ impl Hooks {
         }
     }
 
-    fn send(&self, change: Change) {
+    fn send(&self, change: Change, environment: Option<Environment>) {
         // The worker ends only after the sender has been dropped.
-        let _ = self.changes.send(change);
+        let _ = self.changes.send((change, environment));
     }
 }
 
-fn environment(scripts: &Scripts) -> Vec<(OsString, OsString)> {
+fn environment(scripts: &Scripts) -> Environment {
     scripts.surroundings().into_iter().map(|(name, value)| (name.into(), value)).collect()
 }
 
 struct Worker {
     table: Table,
     store: Store,
-    environment: Vec<(OsString, OsString)>,
+    environment: Environment,
     post: Post,
 }
 
 impl Worker {
-    async fn run(mut self, inherited: Option<Call>, mut changes: mpsc::UnboundedReceiver<Change>) {
+    async fn run(mut self, inherited: Option<Call>, mut changes: mpsc::UnboundedReceiver<Message>) {
         self.watch_retired();
         if let Some(Call { pid, started, deadline }) = inherited {
             // Otherwise the old call could end after the next one, and leave its outdated state behind.
@@ -117,20 +113,16 @@ impl Worker {
         self.store.close().await;
     }
 
-    fn apply(&mut self, change: Change) {
-        match change {
-            Change::Configured(entries, environment) => {
-                self.environment = environment;
-                self.table.configure(entries);
-                self.watch_retired();
-                self.store.save(&self.table, None);
-            }
-            Change::State(change) if change.is_adopted => {
-                self.table.adopt(&change);
-                self.store.save(&self.table, None);
-            }
-            Change::State(change) => self.table.set_state(&change),
-            Change::Stopped(members) => self.table.on_members_stopped(&members),
+    fn apply(&mut self, (change, environment): Message) {
+        // No call follows an adoption, so nothing else would save it.
+        let is_adoption = matches!(&change, Change::State(change) if change.is_adopted);
+        self.table.apply(change);
+        if is_adoption || environment.is_some() {
+            self.store.save(&self.table, None);
+        }
+        if let Some(environment) = environment {
+            self.environment = environment;
+            self.watch_retired();
         }
     }
 

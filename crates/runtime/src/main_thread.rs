@@ -269,7 +269,7 @@ impl Main {
             | Output::VolatileLease { .. }
             | Output::PetWatchdog { .. }
             | Output::ResetSelf { .. }
-            | Output::CloseWatchdog => debug_assert!(false, "done in the core loop"),
+            | Output::CloseWatchdog => unreachable!("the core loop carries out this output itself"),
         }
         None
     }

@@ -1,5 +1,9 @@
 //! What can befall a cluster, as words: swarm, scenario files, shrunk failures and regressions all speak this language.
 
+mod feature;
+
+pub use feature::{FeatureAct, ProgramMode};
+
 use crate::agent::Flaw;
 use crate::disk::DiskMode;
 use crate::layout::{Layout, SIDES};
@@ -155,6 +159,8 @@ pub enum Act {
     Deadtime(usize, Duration),
     /// A second machine with the name of this one talks on the network.
     Clone(usize, bool),
+    /// A fault or command on this node that concerns one of the optional features.
+    Feature(usize, FeatureAct),
 }
 
 /// How a power switch is.
@@ -324,7 +330,10 @@ pub fn parse(layout: &Layout, line: &str) -> Result<Act, NotAnAct> {
         "package" => Act::Package(node(1)?, u8::try_from(number(2)?).map_err(|_| refused())?),
         "deadtime" => Act::Deadtime(node(1)?, span(words.get(2).ok_or_else(refused)?)?),
         "clone" => Act::Clone(node(1)?, rest(2) == "on"),
-        _ => return Err(refused()),
+        verb => {
+            let feature = FeatureAct::parse(layout, verb, words.get(2..).unwrap_or_default())?.ok_or_else(refused)?;
+            Act::Feature(node(1)?, feature)
+        }
     })
 }
 
@@ -408,6 +417,7 @@ impl Act {
             Act::Package(node, version) => format!("package {} {version}", name(node)),
             Act::Deadtime(node, deadtime) => format!("deadtime {} {}ms", name(node), deadtime.as_millis()),
             Act::Clone(node, there) => format!("clone {} {}", name(node), on(there)),
+            Act::Feature(node, act) => act.text(layout, *node),
         }
     }
 }

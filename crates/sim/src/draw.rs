@@ -3,12 +3,12 @@
 use crate::act::{Act, SwitchMode};
 use crate::agent::Flaw;
 use crate::disk::DiskMode;
-use crate::faults::{blind, flapping, lists, rare, restores, stuck, timers};
+use crate::faults::{blind, features, flapping, lists, rare, restores, stuck, timers};
 use crate::layout::{Layout, LinkKind, address, filesystem, group, ms, script};
 use crate::rng::Rng;
 use crate::swarm::{Run, Step};
-use hearth_types::{GroupSpec, ResourceSpec};
-use hearth_wire::{NEWEST_VERSION, OLDEST_VERSION};
+use hearth_types::{GroupSpec, RELEASED_WIRE_VERSION, ResourceSpec};
+use hearth_wire::NEWEST_VERSION;
 use std::time::Duration;
 
 /// Timeout of the watchdogs: with a lease less than four seconds, so that a run sees their resets.
@@ -18,8 +18,13 @@ const FLAPS_MAX: u32 = 2;
 /// Machines that vote from the beginning (R-LEDGER-2).
 const VOTERS: usize = 7;
 
-/// What a seed draws.
+/// Returns the cluster and the faults of a seed. `nodes` fixes the size of the cluster.
 pub fn draw(seed: u64, nodes: Option<usize>) -> Run {
+    features::add(draw_without_features(seed, nodes), false)
+}
+
+/// Returns the same run without node checks, hooks and the other optional features.
+pub fn draw_without_features(seed: u64, nodes: Option<usize>) -> Run {
     let mut rng = Rng::new(seed, "layout");
     let mut layout = draw_layout(&mut rng, seed, nodes);
     // Most pairs that may not go on by anything else have fence devices, and one in three of the larger clusters.
@@ -79,13 +84,13 @@ pub fn draw(seed: u64, nodes: Option<usize>) -> Run {
     Run { seed, layout, steps, lost, list }
 }
 
-/// One run in three has programs of two wire versions in it, upgraded and taken back between the other faults (R-WIRE-6).
+/// Adds upgrades and downgrades between the wire versions of releases to one run in three (R-WIRE-6).
 fn draw_packages(rng: &mut Rng, layout: &Layout, steps: &mut Vec<Step>) {
     if !rng.chance(333) {
         return;
     }
-    let versions = u64::from(NEWEST_VERSION - OLDEST_VERSION) + 1;
-    let version = |rng: &mut Rng| OLDEST_VERSION + rng.below(versions) as u8;
+    let versions = u64::from(NEWEST_VERSION - RELEASED_WIRE_VERSION) + 1;
+    let version = |rng: &mut Rng| RELEASED_WIRE_VERSION + rng.below(versions) as u8;
     for _ in 0..1 + rng.below(5) {
         let (at, node) = (rng.index(steps.len() + 1), rng.index(layout.names.len()));
         let replaced =

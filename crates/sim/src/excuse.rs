@@ -5,7 +5,7 @@
 use crate::layout::ms;
 use crate::site::Site;
 use hearth_controller::Output;
-use hearth_types::{EpochName, Incarnation, MessageNumber, ResourceId, Timestamp};
+use hearth_types::{EpochName, Incarnation, MessageNumber, ResourceId, ResourceKind, ResourceSpec, Timestamp};
 use hearth_wire::Heartbeat;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,6 +28,8 @@ pub struct Excuse {
     pub addresses: bool,
     /// Two machines may run a script.
     pub scripts: bool,
+    /// Two machines may have a file system mounted.
+    filesystems: bool,
     /// Resources that somebody started by hand.
     pub resources: BTreeSet<ResourceId>,
     /// Resources whose status lies or lied. That permits no two owners: it only explains what a node does not know.
@@ -94,6 +96,15 @@ impl Excuse {
         [one, other].iter().any(|node| self.lies.get(node).is_some_and(|lie| lie.ran.contains(resource)))
     }
 
+    /// Returns true if two nodes may run a resource of this kind now.
+    pub fn permits_two(&self, spec: &ResourceSpec) -> bool {
+        match spec.kind {
+            ResourceKind::Address(_) => self.addresses,
+            ResourceKind::Filesystem { .. } => self.filesystems,
+            _ => self.scripts,
+        }
+    }
+
     /// Something of this resource is not as the cluster left it.
     pub fn excuses(&self, resource: &ResourceId) -> bool {
         self.resources.contains(resource)
@@ -111,7 +122,7 @@ impl Excuse {
         let forbidden = !strangers && (is_pair || !self.forgot);
         if self.founded.insert(epoch.clone()) && self.founded.len() > 1 && !forbidden {
             self.addresses = true;
-            self.scripts = true;
+            (self.scripts, self.filesystems) = (true, true);
             self.whole = false;
             self.episode += 1;
         }
@@ -124,7 +135,7 @@ impl Excuse {
             self.episode += 1;
         }
         self.addresses = true;
-        self.scripts = true;
+        (self.scripts, self.filesystems) = (true, true);
         self.whole = false;
     }
 }
@@ -264,6 +275,7 @@ fn pair(excuse: &mut Excuse, site: &Site) {
     let permitted = (site.layout.tiebreaker || site.layout.unfenced || site.layout.tiebreaker_disk)
         && !site.layout.ends_what_is_lost();
     excuse.scripts |= (absent && permitted) || excuse.addresses;
+    excuse.filesystems |= (absent && permitted && !site.layout.tiebreaker_disk) || excuse.addresses;
 }
 
 /// Ends the excuses once all agree again and nothing runs twice.
@@ -279,7 +291,7 @@ fn calm(excuse: &mut Excuse, site: &Site) {
         excuse.calm_since = None;
     } else if now.since(since) > ms(100) {
         excuse.addresses = false;
-        excuse.scripts = false;
+        (excuse.scripts, excuse.filesystems) = (false, false);
         excuse.overlooked.clear();
     }
 }

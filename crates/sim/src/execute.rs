@@ -19,6 +19,8 @@ const EXPIRY_LATE_MAX: Duration = ms(1000);
 impl World {
     pub(crate) fn execute(&mut self, node: usize, output: Output) {
         let now = self.site.now;
+        self.site.machines[node].halted |= matches!(output, Output::Halt { .. });
+        self.execute_duty(node, &output);
         let machine = &mut self.site.machines[node];
         match output {
             Output::Send { link, version, message } => {
@@ -100,17 +102,18 @@ impl World {
             Output::Plan { number, .. } => self.plan(node, number),
             Output::Event(event) => self.take_event(node, event),
             Output::Halt { .. } => {
-                (machine.halted, machine.absent_since) = (true, Some(now));
+                machine.absent_since = Some(now);
                 machine.lose_daemon();
                 self.close_watchdog(node);
             }
-            Output::AdoptAddresses { .. } | Output::Guard { .. } | Output::Announce { .. } | Output::Notify(_) => {}
-            // The simulator commits no versions and runs no checks: tests/namespaces/cable covers them with real programs.
-            Output::Persist { .. }
-            | Output::InstallVersion { .. }
-            | Output::FromPeer { .. }
-            | Output::MembersStopped(_)
-            | Output::RunChecks { .. } => {}
+            Output::InstallVersion { version, base } => self.begin_installation(node, version, base),
+            // `execute_duty` and `offer` have handled these.
+            Output::RunChecks { .. } | Output::Notify(_) | Output::MembersStopped(_) | Output::Persist { .. } => {}
+            // These decide nothing: the simulated kernel needs no setup, and drivers fetch files from each other directly.
+            Output::AdoptAddresses { .. }
+            | Output::Guard { .. }
+            | Output::Announce { .. }
+            | Output::FromPeer { .. } => {}
         }
     }
 
@@ -132,6 +135,9 @@ impl World {
     fn answered(&mut self, node: usize, token: u64, reply: hearth_control::Reply, more: bool) {
         if self.site.mutant == Some(Mutant::NeverAnswers) {
             return;
+        }
+        if !more {
+            self.see(&Seen::Answered { token, reply: &reply });
         }
         self.site.machines[node].replies.insert(token, reply);
         if let Some(order) = self.site.orders.get_mut(&token) {
@@ -364,13 +370,13 @@ impl World {
         if machine.run != run || machine.controller.is_none() {
             return;
         }
-        self.push(ms(50), What::Ping { node, run });
+        self.push(self.site.layout.timing.keepalive.max(ms(50)), What::Ping { node, run });
         let machine = &self.site.machines[node];
         if !(machine.carrier[0] && machine.stands()) {
             return;
         }
         let sent_at = machine.local(self.site.now);
-        if machine.pingable {
+        if machine.pingable || self.site.mutant == Some(Mutant::HidesPingLoss) {
             self.feed(node, Input::PingAnswered { target: "router".into(), sent_at, from: None });
         }
         if self.site.layout.pings_members {

@@ -4,17 +4,20 @@ use crate::layout::ms;
 use crate::mutant::Mutant;
 use crate::queue::What;
 use crate::world::World;
-use hearth_controller::Input;
+use hearth_controller::{Input, Precedence};
 use hearth_types::NodeName;
 use std::time::Duration;
 
 impl World {
-    /// The files of a machine become those of a variant; a daemon that runs reads them at once.
+    /// Replaces a node's files by those of a variant, and runs `hearth reload`. Where the daemon would warn that this undoes
+    /// a newer change, the operator adds `--force`.
     pub(crate) fn reload(&mut self, node: usize, variant: usize) {
-        let mut config = self.site.layout.config(node, variant);
-        if self.site.mutant == Some(Mutant::WitnessRuns) {
-            config.resources.witnesses.clear();
-        }
+        self.load(node, variant, Precedence::UnlessOutdated);
+    }
+
+    /// Replaces a node's files by those of a variant, and has its daemon read them.
+    pub(crate) fn load(&mut self, node: usize, variant: usize, precedence: Precedence) {
+        let mut config = crate::site::configuration(&self.site.layout, node, variant, self.site.mutant);
         let machine = &mut self.site.machines[node];
         config.cluster.wire_version = machine.config.cluster.wire_version;
         config.cluster.timing.deadtime = machine.config.cluster.timing.deadtime;
@@ -23,7 +26,7 @@ impl World {
         config.cluster.nodes.clone_from(&machine.config.cluster.nodes);
         machine.variant = variant;
         machine.config = config;
-        if self.read_files(node).is_empty() {
+        if self.read_files_with(node, precedence).is_empty() {
             self.tell_homes(node);
         }
     }
@@ -67,6 +70,10 @@ impl World {
 
     /// A daemon reads its files; one that has objections goes on by those of before.
     pub fn read_files(&mut self, node: usize) -> Vec<String> {
+        self.read_files_with(node, Precedence::UnlessOutdated)
+    }
+
+    fn read_files_with(&mut self, node: usize, precedence: Precedence) -> Vec<String> {
         let machine = &self.site.machines[node];
         let config = machine.config.clone();
         let now = machine.clock.local(self.site.now);
@@ -80,7 +87,8 @@ impl World {
             let machine = &mut self.site.machines[node];
             machine.take_list(self.site.now);
             machine.media = self.site.layout.links_of(node, &machine.config.cluster.media);
-            self.feed(node, Input::Reconfigured(Box::new(config)));
+            self.reconfigure_duties(node);
+            self.feed(node, Input::Installed { config: Box::new(config), precedence });
         }
         objections
     }

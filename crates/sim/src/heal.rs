@@ -1,7 +1,8 @@
 //! Every fault is repaired, and the cluster must then recover. An operator does only what the manual asks for: `hearth clear`
-//! for an agent that has really failed, `hearth reload` for files that were changed, and `confirm-off` for a node that stays off.
+//! for an agent that has really failed, `hearth reload` or `apply` for files that were changed, `node online` after a standby, and
+//! `confirm-off` for a node that stays off.
 
-use crate::act::{Act, SwitchMode};
+use crate::act::{Act, FeatureAct, SwitchMode};
 use crate::check;
 use crate::disk::DiskMode;
 use crate::faults::lists;
@@ -57,7 +58,12 @@ pub(crate) fn heal(world: &mut World, lost: &[usize], quiet: Option<Duration>) -
         let node = round / 10 % world.site.machines.len();
         if round % 10 == 0 {
             clear_failed_agents(world, node);
-            reload_changed_files(world, node);
+            end_standby(world, node);
+            match world.site.layout.applies {
+                true if round > UNATTENDED_STEPS => apply_again(world, node),
+                true => {}
+                false => reload_changed_files(world, node),
+            }
         }
     }
     Err(pending(&world.site).unwrap_or_else(|| "it was well only for a moment".to_owned()))
@@ -86,10 +92,30 @@ fn reload_changed_files(world: &mut World, node: usize) {
     }
 }
 
+/// Runs `hearth apply` on `node` if the nodes have different files, or the cluster runs other resources than those in them.
+fn apply_again(world: &mut World, node: usize) {
+    let machine = &world.site.machines[node];
+    let (own, agreed) = machine.controller.as_ref().map(|it| it.resource_files()).unwrap_or_default();
+    let mut powered = world.site.machines.iter().filter(|it| it.powered);
+    if agreed.is_some_and(|agreed| agreed != own || powered.any(|other| other.variant != machine.variant)) {
+        world.act(&Act::Feature(node, FeatureAct::Apply(machine.variant)));
+    }
+}
+
+/// Runs `hearth node online` on `node` for each node that its status shows in standby.
+fn end_standby(world: &mut World, node: usize) {
+    let record = world.site.machines[node].controller.as_ref().and_then(|it| it.record());
+    let names = record.into_iter().flat_map(|record| record.overrides.standby.keys());
+    for target in names.filter_map(|name| world.site.layout.node(name.as_str())).collect::<Vec<_>>() {
+        world.act(&Act::Feature(node, FeatureAct::NodeStandby(target, false)));
+    }
+}
+
 /// What is still to be done; a disk that hung ends what it has begun in its own time.
 fn pending(site: &Site) -> Option<String> {
     let writes = || site.nodes().find(|node| site.machines[*node].disk.writing);
-    check::unwell(site).or_else(|| writes().map(|node| format!("a write of {} is under way", site.name(node))))
+    let open = check::unwell(site).or_else(|| check::unmet_obligation(site));
+    open.or_else(|| writes().map(|node| format!("a write of {} is under way", site.name(node))))
 }
 
 /// A person who stands before machines that are off says so where fence devices are waited for, or where a node neither
@@ -139,6 +165,8 @@ fn repair(world: &mut World, lost: &[usize]) {
         machine.agents.trouble = 0;
         machine.agents.flaws.clear();
         machine.pingable = true;
+        machine.programs.failing_checks.clear();
+        (machine.programs.provider, machine.programs.hook) = Default::default();
         machine.switch = SwitchMode::Works;
         machine.slot.path = PathMode::Works;
         let wrong_key = std::mem::take(&mut machine.wrong_key) || machine.key_in_use;
@@ -153,7 +181,7 @@ fn repair(world: &mut World, lost: &[usize]) {
         if world.site.machines[node].disk.failed || is_old || wrong_key {
             world.act(&Act::Kill(node));
         }
-        if world.site.machines[node].variant != variant {
+        if world.site.machines[node].variant != variant && !world.site.layout.applies {
             world.act(&Act::Reload(node, variant));
         }
         if lost.contains(&node) {

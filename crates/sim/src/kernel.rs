@@ -51,6 +51,8 @@ pub struct Kernel {
     pub gate: BTreeMap<ResourceId, Timestamp>,
     /// When something ended, in true time.
     pub vanished: BTreeMap<ResourceId, Timestamp>,
+    /// The anycast addresses, each with the end of its lifetime.
+    pub anycast: BTreeMap<std::net::IpAddr, Timestamp>,
     /// What the simulated OCF agents run, by primitive. These services are not in `running`.
     pub services: BTreeMap<String, crate::crm::service::Service>,
 }
@@ -85,6 +87,7 @@ impl Kernel {
             self.vanished.insert(resource, now);
         }
         self.gate.clear();
+        self.anycast.clear();
         self.services.clear();
     }
 }

@@ -68,6 +68,8 @@ pub struct Layout {
     pub timing: Timing,
     /// `tiebreaker ping`.
     pub tiebreaker: bool,
+    /// Whether ha.cf has a `ping` line even without that tiebreaker.
+    pub ping_nodes: bool,
     /// Whether the `ping` line names the machines themselves, too.
     pub pings_members: bool,
     /// `tiebreaker disk`, on the disk that the machines share; then neither of the other two counts.
@@ -93,6 +95,12 @@ pub struct Layout {
     pub variants: Vec<Vec<GroupSpec>>,
     /// The `resources.crm` of each variant; empty if the groups come from haresources.
     pub crm: Vec<crate::crm::CrmFile>,
+    /// The haresources that every `resources.crm` is combined with.
+    pub haresources: Option<String>,
+    /// The checks, hooks, providers and anycast addresses of each variant; empty if there are none, or with `resources.crm`.
+    pub duties: Vec<std::sync::Arc<Config>>,
+    /// Whether the operator changes the files with `hearth apply`, instead of editing and reloading them on each node.
+    pub applies: bool,
     /// What follows when something fails while it runs.
     pub failing: FailurePolicy,
     /// Packets are really sealed and opened, so that corruption is of bytes.
@@ -144,6 +152,7 @@ impl Layout {
                 failure_timeout: None,
             },
             tiebreaker: false,
+            ping_nodes: false,
             pings_members: false,
             tiebreaker_disk: false,
             unfenced: true,
@@ -154,6 +163,9 @@ impl Layout {
             gate: true,
             variants: vec![Vec::new()],
             crm: Vec::new(),
+            haresources: None,
+            duties: Vec::new(),
+            applies: false,
             failing: FailurePolicy::default(),
             sealed: false,
             drift: false,
@@ -187,6 +199,16 @@ impl Layout {
     /// The disk of the tiebreaker, in files that name so many.
     pub fn disk_of(&self, names: usize) -> Option<String> {
         (self.tiebreaker_disk && names <= 2 && !self.is_fenced()).then(|| "/dev/shared".to_owned())
+    }
+
+    /// Returns true if ha.cf has a `ping` line.
+    pub fn has_ping_nodes(&self) -> bool {
+        self.ping_nodes || self.tiebreaker
+    }
+
+    /// Returns true if some variant may have checks, hooks, providers or anycast addresses.
+    pub fn has_duties(&self) -> bool {
+        !self.duties.is_empty() || self.haresources.is_some()
     }
 
     /// Number of the machine of that name.
@@ -238,6 +260,12 @@ impl Layout {
     /// Whether a machine that was left behind is off before anything but addresses moves.
     pub fn ends_what_is_lost(&self) -> bool {
         self.is_fenced() || (self.tiebreaker_disk && self.watchdog.is_some())
+    }
+
+    /// Returns true if a pair starts this resource without proof that the old owner has stopped it.
+    pub fn fails_over_unguarded(&self, spec: &ResourceSpec) -> bool {
+        let waits = self.tiebreaker_disk && matches!(spec.kind, ResourceKind::Filesystem { .. });
+        !self.ends_what_is_lost() && !waits
     }
 
     /// The power strips and the switch of each machine, as devices that all others can use.
@@ -324,6 +352,10 @@ impl Layout {
             addressing: Default::default(),
             keys: Keys { signing: 1, keys: BTreeMap::new() },
         };
+        if let Some(duties) = self.duties.get(variant) {
+            let Config { graph, source, hooks, addressing, .. } = Config::clone(duties);
+            return Config { graph, source, hooks, addressing, ..config };
+        }
         let Some(file) = self.crm.get(variant) else { return config };
         let Config { cluster, resources, keys, .. } = config;
         Config { cluster, resources, keys, ..Config::clone(&file.config) }
@@ -337,7 +369,7 @@ impl Layout {
             let addresses = unseen.then(|| self.address(number, 0)).into_iter().collect();
             PingTarget { name: name.to_string(), addresses }
         });
-        [router].into_iter().chain(members).filter(|_| self.tiebreaker).collect()
+        [router].into_iter().chain(members).filter(|_| self.has_ping_nodes()).collect()
     }
 
     fn alerts(&self) -> Alerts {

@@ -4,13 +4,15 @@ use crate::act::SwitchMode;
 use crate::agent::{Agents, LiveOp};
 use crate::clock::Clock;
 use crate::disk::Disk;
+use crate::duties::{Driver, Programs};
 use crate::fencing::Strip;
 use crate::kernel::Kernel;
 use crate::rng::Rng;
 use crate::shared::Slot;
+use crate::versions::{Installation, VersionStore};
 use hearth_config::Config;
 use hearth_control::{Reply, Status};
-use hearth_controller::{Controller, Event, Input, PersistBarrier};
+use hearth_controller::{Controller, Event, Input, InvariantChecker, PersistBarrier};
 use hearth_types::{EpochName, LinkId, NodeName, ResourceId, Timestamp};
 use hearth_wire::KeyRing;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -103,6 +105,20 @@ pub struct Machine {
     pub kernel: Kernel,
     /// Its agents.
     pub agents: Agents,
+    /// The behaviour of the checks, the hooks and the provider's program.
+    pub programs: Programs,
+    /// The state that the daemon keeps in memory to run those programs.
+    pub driver: Driver,
+    /// The versions of the files on its disk.
+    pub versions: VersionStore,
+    /// The version that its daemon is installing.
+    pub installation: Option<Installation>,
+    /// Follows the invariants of its daemon.
+    pub invariants: InvariantChecker,
+    /// When its daemon was started.
+    pub started_at: Timestamp,
+    /// The run of its daemon that has begun to shut down.
+    pub leaving_run: Option<u64>,
     /// Operations under way.
     pub ops: BTreeMap<u64, LiveOp>,
     /// Carrier by link.
@@ -207,6 +223,13 @@ impl Machine {
             boots: 0,
             kernel: Kernel::default(),
             agents: Agents::default(),
+            programs: Programs::default(),
+            driver: Driver::default(),
+            versions: VersionStore::default(),
+            installation: None,
+            invariants: InvariantChecker::default(),
+            started_at: Timestamp::ZERO,
+            leaving_run: None,
             ops: BTreeMap::new(),
             carrier: vec![true; links],
             flaps: 0,
@@ -286,6 +309,7 @@ impl Machine {
     /// The daemon is gone at this moment: what was not durable is lost, a write under way may be torn.
     pub fn lose_daemon(&mut self) {
         self.controller = None;
+        (self.driver, self.installation, self.invariants) = Default::default();
         self.frozen = false;
         self.drowsy = false;
         self.due = None;

@@ -149,4 +149,36 @@ pub enum Mutant {
     MonitorsFail,
     /// The status gives no reason for a stopped group.
     GivesNoReasons,
+    /// A failing `needs::` check is reported as passing.
+    IgnoresNeeds,
+    /// A failing `prefers::` check is reported as passing.
+    IgnoresPrefers,
+    /// Hooks are not called for the state `BACKUP`.
+    SkipsBackupHooks,
+    /// A new owner assumes that the provider points at it, and never requests the address.
+    NeverRequestsAddress,
+    /// Every query requests the address too, also on a standby.
+    StandbyRequestsAddress,
+    /// An address that has not arrived is never reported as overdue.
+    HidesOverdue,
+    /// A node in standby keeps its anycast addresses.
+    NeverDrains,
+    /// Stateless services are treated as exclusive.
+    ForgetsStateless,
+    /// All services are treated as stateless.
+    MakesAllStateless,
+    /// Ping nodes seem to respond to every node.
+    HidesPingLoss,
+    /// `hearth move` reports success and does nothing.
+    MovesNothing,
+    /// `hearth node standby` reports success and does nothing.
+    IgnoresStandby,
+    /// The daemons ignore `--adopt`.
+    IgnoresAdoption,
+    /// `hearth stop --all` stops only the local node.
+    StopsOneNode,
+    /// Node b never installs a version of the files.
+    SkipsInstallation,
+    /// The address gate is opened for two leases.
+    TicksTooLong,
 }

@@ -27,15 +27,7 @@ impl World {
         if self.site.mutant == Some(Mutant::StatusStandsStill) {
             self.keep_status();
         }
-        self.site.excuse.forgot |= match act {
-            Act::LoseState(_) | Act::Restore(_) => true,
-            // An older program may have to give up what is on its disk; a newer one, or an empty disk, forgets nothing.
-            Act::Package(node, version) => {
-                let machine = &self.site.machines[*node];
-                *version < machine.package && machine.disk.state.is_some()
-            }
-            _ => false,
-        };
+        self.site.excuse.forgot |= matches!(act, Act::LoseState(_) | Act::Restore(_));
         self.site.excuse.cloned |= matches!(act, Act::Clone(_, true));
         match act {
             Act::Start(node) => self.start(*node),
@@ -65,6 +57,7 @@ impl World {
             Act::Package(node, version) => self.site.machines[*node].package = *version,
             Act::Deadtime(node, deadtime) => self.set_deadtime(*node, *deadtime),
             Act::Clone(node, there) => self.clone_machine(*node, *there),
+            Act::Feature(node, act) => self.act_on_feature(*node, act),
             Act::Cut { .. }
             | Act::Split(_)
             | Act::Heal
@@ -207,7 +200,10 @@ impl World {
 
     fn lose_state(&mut self, node: usize) {
         self.kill(node);
-        self.site.machines[node].disk.lose();
+        let machine = &mut self.site.machines[node];
+        machine.disk.lose();
+        machine.versions = Default::default();
+        machine.programs.hooks_on_disk.clear();
     }
 
     fn restore(&mut self, node: usize) {
@@ -264,6 +260,9 @@ impl World {
                     self.op_done(node, key);
                 }
             }
+            What::Duties { node, run } => self.on_duties_timer(node, run),
+            What::AddressArrives { ip, node } => _ = self.site.assigned.insert(ip, node),
+            What::Install { node, run } => self.attempt_installation(node, run),
             What::Look(look) => self.look(look),
             What::Ask { node } => self.ask(node),
             What::Ping { node, run } => self.ping(node, run),

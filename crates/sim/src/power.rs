@@ -62,6 +62,8 @@ impl World {
         machine.volatile = machine.volatile.take().and_then(|note| keeps_token.then(|| token_of(&note)).flatten());
         (machine.heard_since_boot, machine.told_off_since_boot) = (0, 0);
         machine.agents.tried.clear();
+        machine.programs.lose_power();
+        machine.adopts = false;
         machine.lease = None;
         machine.reset_at = None;
         machine.slot.poisoned = false;
@@ -260,6 +262,7 @@ impl World {
         for active in machine.kernel.running.values_mut() {
             active.expires = active.expires.map(|at| at + span);
         }
+        machine.kernel.anycast.values_mut().for_each(|expires| *expires = *expires + span);
         machine.thawed_at = now;
         if !machine.frozen {
             self.wake(node, span);

@@ -29,6 +29,12 @@ pub enum What {
     Written { node: usize, run: u64 },
     /// An operation ends.
     OpDone { node: usize, key: u64 },
+    /// A driver runs the checks, hooks and calls to providers that are due.
+    Duties { node: usize, run: u64 },
+    /// A provider carries out a node's request for an address.
+    AddressArrives { ip: std::net::IpAddr, node: usize },
+    /// A driver tries to install the latest version of the files.
+    Install { node: usize, run: u64 },
     /// A driver looks at a resource by itself.
     Look(Look),
     /// The wire, or a peer, is asked again.

@@ -1,5 +1,7 @@
 //! Everything outside of the nodes' heads: machines, links, orders, and what was done. Checkers see this and no more.
 
+mod features;
+
 use crate::Mutant;
 use crate::clock::Clock;
 use crate::excuse::Excuse;
@@ -8,8 +10,9 @@ use crate::machine::Machine;
 use crate::network::Network;
 use crate::rng::Rng;
 use crate::shared::Bytes;
-use hearth_control::Status;
-use hearth_types::{EpochName, ResourceId, Timestamp};
+use hearth_config::Config;
+use hearth_control::{Request, Status};
+use hearth_types::{EpochName, ResourceId, ResourceKind, ResourceSpec, Timestamp, plain_name};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +23,10 @@ pub struct Order {
     pub node: usize,
     /// In which run of its daemon.
     pub run: u64,
+    /// The command.
+    pub request: Request,
+    /// When it was given.
+    pub at: Timestamp,
     /// Whether it was answered.
     pub done: bool,
 }
@@ -49,6 +56,12 @@ pub struct Site {
     pub failed_agents: BTreeSet<ResourceId>,
     /// When an operator last cleared failures, while everything heals.
     pub cleared_at: Option<Timestamp>,
+    /// The node to which the provider sends the packets for each address.
+    pub assigned: BTreeMap<std::net::IpAddr, usize>,
+    /// The variant of the files in each version that `hearth apply` has stored, by the version's id.
+    pub versions: BTreeMap<u64, usize>,
+    /// The highest wire version that any node has had in use.
+    pub wire_version: u8,
     /// What was done, in true time.
     pub story: Vec<(Timestamp, String)>,
     /// What is broken on purpose.
@@ -61,6 +74,20 @@ pub struct Site {
     pub journal: Option<Vec<crate::crm::Entry>>,
     /// [`Site::doubles`] as it was found last, and by how many changes of what runs.
     doubled: Cell<Option<(u64, bool)>>,
+}
+
+/// Returns a node's files as a daemon with the defect `mutant` understands them.
+pub(crate) fn configuration(layout: &Layout, node: usize, variant: usize, mutant: Option<Mutant>) -> Config {
+    let mut config = layout.config(node, variant);
+    let resources = config.resources.groups.iter_mut().flat_map(|group| &mut group.resources);
+    let services = resources.filter(|it| it.kind == ResourceKind::Script && !it.is_right());
+    match mutant {
+        Some(Mutant::WitnessRuns) => config.resources.witnesses.clear(),
+        Some(Mutant::ForgetsStateless) => services.for_each(|it| _ = it.owns.insert(format!("script:{}", it.id))),
+        Some(Mutant::MakesAllStateless) => services.for_each(|it| it.owns.clear()),
+        _ => {}
+    }
+    config
 }
 
 impl Site {
@@ -79,10 +106,7 @@ impl Site {
                 _ if layout.drift => 976 + rng.below(49),
                 _ => 1000,
             };
-            let mut config = layout.config(node, 0);
-            if mutant == Some(Mutant::WitnessRuns) {
-                config.resources.witnesses.clear();
-            }
+            let mut config = configuration(&layout, node, 0, mutant);
             config.cluster.permits.unfenced &= mutant != Some(Mutant::NeverTakesOver);
             if mutant == Some(Mutant::NeverForgets) {
                 config.cluster.timing.failure_timeout = None;
@@ -111,6 +135,9 @@ impl Site {
             orders: BTreeMap::new(),
             failed_agents: BTreeSet::new(),
             cleared_at: None,
+            assigned: BTreeMap::new(),
+            versions: BTreeMap::new(),
+            wire_version: hearth_wire::OLDEST_VERSION,
             story: Vec::new(),
             mutant,
             list: None,
@@ -211,6 +238,23 @@ impl Site {
     /// Machines on which a resource runs, or an address is set.
     pub fn running_on(&self, resource: &ResourceId) -> Vec<usize> {
         self.nodes().filter(|node| self.machines[*node].kernel.runs(resource)).collect()
+    }
+
+    /// Returns true if a resource is running on a node, whichever kind of agent manages it.
+    pub fn runs(&self, node: usize, spec: &ResourceSpec) -> bool {
+        let kernel = &self.machines[node].kernel;
+        kernel.runs(&spec.id) || kernel.services.contains_key(plain_name(spec.id.as_str()).0)
+    }
+
+    /// Returns true if a resource is declared stateless, whatever a daemon makes of that.
+    pub fn is_stateless(&self, resource: &ResourceId) -> bool {
+        let mut specs = self.layout.variants.iter().flatten().flat_map(|group| &group.resources);
+        specs.any(|spec| spec.id == *resource && spec.owns.is_empty())
+    }
+
+    /// Returns true if a node's daemon is too old for the wire version in use. Such a node is not a member.
+    pub fn is_outdated(&self, node: usize) -> bool {
+        self.machines[node].config.cluster.wire_version < self.wire_version
     }
 
     /// What a daemon says of the cluster now.

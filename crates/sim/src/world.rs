@@ -208,7 +208,7 @@ impl World {
         machine.take_list(now);
         machine.media = self.site.layout.links_of(node, &machine.config.cluster.media);
         machine.config.cluster.wire_version = machine.package;
-        machine.halted = false;
+        (machine.halted, machine.started_at) = (false, now);
         machine.frozen = false;
         machine.absent_since = None;
         machine.disk.failed = false;
@@ -244,6 +244,8 @@ impl World {
             }
         }
         let run = machine.run;
+        self.note_wire_version(node);
+        self.start_duties(node);
         self.make_ring(node);
         for link in 0..self.site.layout.links.len() {
             self.tell_carrier(node, link);
@@ -252,9 +254,18 @@ impl World {
         if self.site.layout.self_fence.is_some() {
             self.feed(node, Input::SelfFenceSeen(Ok(())));
         }
-        if self.site.layout.tiebreaker {
+        if self.site.layout.has_ping_nodes() {
             self.push(ms(1), What::Ping { node, run });
         }
+    }
+
+    /// Notes the wire version that a node has in use. A daemon that is too old for that may have to give up its state.
+    pub(crate) fn note_wire_version(&mut self, node: usize) {
+        let site = &mut self.site;
+        let record = site.machines[node].controller.as_ref().and_then(Controller::record);
+        site.wire_version = site.wire_version.max(record.map_or(0, |record| record.wire_version));
+        let forgets = site.nodes().any(|node| site.is_outdated(node) && site.machines[node].disk.state.is_some());
+        site.excuse.forgot |= forgets;
     }
 
     pub(crate) fn tell_carrier(&mut self, node: usize, link: usize) {
@@ -280,7 +291,11 @@ impl World {
         if self.site.machines[node].controller.is_none() {
             return token;
         }
-        self.site.orders.insert(token, Order { node, run, done: false });
+        self.site.orders.insert(token, Order { node, run, request: request.clone(), at: self.site.now, done: false });
+        let request = match self.site.mutant {
+            Some(mutant) => mutant.misread(request),
+            None => request,
+        };
         self.feed(node, Input::Request { token, request, by: "root".into() });
         token
     }
@@ -363,6 +378,11 @@ impl World {
                 hash(&mut trace.state, &mut self.lines, format_args!("{:?}", hearth_recording::checkpoint(controller)));
             }
         }
+    }
+
+    /// Returns the violations that the daemon is known to commit. They are not among the complaints.
+    pub fn known_gaps(&self) -> &[Complaint] {
+        self.checkers.known_gaps()
     }
 
     /// From now on the gaps of an address are measured.

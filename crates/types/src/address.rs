@@ -4,6 +4,17 @@ use alloc::string::String;
 use core::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
+/// The destination to which a provider sends the packets for an address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Location {
+    /// To this node.
+    Here,
+    /// To another machine.
+    Elsewhere,
+    /// To no machine.
+    Nowhere,
+}
+
 /// `ip[/prefix[/interface[:label]][/broadcast]]`, parsed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct AddressSpec {

@@ -16,6 +16,7 @@ mod copies;
 pub mod epoch;
 pub mod failing;
 pub mod fence;
+pub mod invariant;
 mod name;
 pub mod node;
 pub mod op;

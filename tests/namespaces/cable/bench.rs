@@ -1,5 +1,6 @@
 //! What every test of this folder needs: machines with daemons, a client and an observer, and a judge.
 
+use crate::bug_check::BugCheck;
 use crate::figures::{Row, record};
 use crate::places::Place;
 use hearth_control::Status;
@@ -80,6 +81,8 @@ fn can_hold_machines(folder: &Path) -> bool {
 
 /// Machines, most often two, `a` and `b`; a client, an observer.
 pub struct Bench {
+    /// First, because the logs are removed with the cluster.
+    _logs: BugCheck,
     pub cluster: Cluster,
     pub client: Client,
     pub observer: Observer,
@@ -102,7 +105,8 @@ impl Bench {
     /// The same with client and observer at another address; the machines have IPv6 addresses if it is one.
     pub fn watched(machines: &[&str], address: IpAddr, files: Files, udp: u16) -> Self {
         let place = Place::take();
-        let cluster = Cluster::new(&programs(), &disks(), machines, &files).unwrap();
+        let mut cluster = Cluster::new(&programs(), &disks(), machines, &files).unwrap();
+        let logs = BugCheck::new(&mut cluster, machines);
         if address.is_ipv6() {
             cluster.lab.number_v6().unwrap();
         }
@@ -111,7 +115,7 @@ impl Bench {
         }
         let client = Client::start(cluster.lab.client(), SocketAddr::new(address, udp), PERIOD).unwrap();
         let observer = Observer::start(&cluster.lab, address, udp, STEP).unwrap();
-        Self { cluster, client, observer, stalls: StallMeter::start().unwrap(), files, _place: place }
+        Self { _logs: logs, cluster, client, observer, stalls: StallMeter::start().unwrap(), files, _place: place }
     }
 
     /// One address that prefers `a`, owned there; both daemons run and know each other. `extra` are lines of ha.cf.

@@ -16,6 +16,7 @@ mod arp_table;
 mod bench;
 mod beside;
 mod board;
+mod bug_check;
 mod cables;
 mod claim;
 mod clients;

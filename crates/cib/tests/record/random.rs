@@ -150,16 +150,8 @@ fn check(before: &Record, after: &Record, entry: &Entry) {
             assert!(shared.is_none(), "{resource} given to {node} while {other} may hold {shared:?} on {holder}");
         }
     }
-    for (group, assignment) in &after.assignments {
-        assert!(after.is_admitted(&assignment.node), "{group} is assigned to {} that is not there", assignment.node);
-        assert!(after.model.group(group).is_some());
-    }
-    for id in after.orphans.keys() {
-        assert!(after.active_nodes(id).next().is_some(), "{id} is kept for nothing");
-    }
+    assert_eq!(after.check_invariants(), Ok(()), "after {entry:?}");
     assert!(after.wire_version >= before.wire_version, "R-WIRE-6: lowered");
-    assert!(after.lineage.len() <= LINEAGE && after.requests.len() <= after.nodes.len());
-    assert_eq!(after.nodes.keys().cloned().collect::<BTreeSet<_>>(), after.node_order.iter().cloned().collect());
 }
 
 proptest! {

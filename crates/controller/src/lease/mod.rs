@@ -6,6 +6,7 @@ pub(crate) mod disk_claim;
 pub(crate) mod fence_slot;
 pub(crate) mod gate;
 pub(crate) mod heartbeat;
+mod invariants;
 pub(crate) mod judgement;
 pub(crate) mod participation;
 pub(crate) mod repeater;

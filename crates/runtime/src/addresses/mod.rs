@@ -14,13 +14,14 @@ use crate::clock;
 use crate::messages::Post;
 use hearth_agents::script::Scripts;
 use hearth_config::Config;
-use hearth_controller::{AddressDuties, AddressReport, AddressRole, Input};
-use hearth_types::{OpAction, OpRequest, ResourceId, Timestamp};
-use std::collections::{BTreeMap, BTreeSet};
+use hearth_controller::{AddressDuties, AddressReport, Input};
+use hearth_duties::anycast::lifetime;
+use hearth_duties::provider::{Client, NewAddresses, Settings, wanted_clients};
+use hearth_types::{OpRequest, ResourceId, Timestamp};
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -82,21 +83,14 @@ impl<K: Ord, S: PartialEq> Tasks<K, S> {
     }
 }
 
-/// Returns the kernel lifetime of an anycast address or a probe port: deadtime, rounded up to whole seconds.
-fn lifetime(config: &Config) -> Duration {
-    Duration::from_secs(config.cluster.timing.deadtime.as_millis().div_ceil(1000).max(1) as u64)
-}
-
 /// The main thread's handle of that work.
 pub(crate) struct Addresses {
     context: Context,
     scripts: watch::Sender<Arc<Scripts>>,
     duties: watch::Sender<AddressDuties>,
-    /// The addresses that this daemon is adding. Only for those can it assume that the provider points elsewhere.
-    added: BTreeSet<ResourceId>,
+    added: NewAddresses,
     reset: reset::Handle,
-    /// The settings are the provider, the number of addresses that share its program, and whether this node owns the address.
-    providers: Tasks<ResourceId, (hearth_config::Provider, u32, bool)>,
+    providers: Tasks<ResourceId, Settings>,
     probes: Tasks<u16, probe::Settings>,
     anycast: anycast::Lines,
 }
@@ -110,7 +104,7 @@ impl Addresses {
             context: Context { post, scripts: scripts.subscribe(), duties: duties.subscribe(), lease },
             scripts,
             duties,
-            added: BTreeSet::new(),
+            added: NewAddresses::default(),
             providers: Tasks(BTreeMap::new()),
             probes: Tasks(BTreeMap::new()),
             anycast: anycast::Lines::new(),
@@ -119,16 +113,13 @@ impl Addresses {
 
     /// Notes an operation that is about to run.
     pub(crate) fn on_operation(&mut self, request: &OpRequest) {
-        if request.action == OpAction::Start && request.resource.address().is_some() {
-            self.added.insert(request.resource.id.clone());
-        }
+        self.added.on_operation(request);
     }
 
     pub(crate) fn on_duties(&mut self, config: &Config, duties: AddressDuties) {
         self.duties.send_replace(duties);
         self.update(config);
-        let duties = self.duties.borrow();
-        self.added.retain(|id| duties.addresses.get(id).is_some_and(|(_, role)| !role.is_here()));
+        self.added.on_duties(&self.duties.borrow());
     }
 
     pub(crate) fn reconfigure(&mut self, config: &Config, scripts: Scripts) {
@@ -139,24 +130,10 @@ impl Addresses {
     fn update(&mut self, config: &Config) {
         let (duties, addressing, context) = (self.duties.borrow(), &config.addressing, &self.context);
         self.reset.update(config, &duties);
-        let role = |id| duties.addresses.get(id).map_or(AddressRole::Absent, |(_, role)| *role);
-        let providers = addressing.providers.iter().filter(|(id, _)| may_run_here(config, id));
-        let providers = providers
-            .map(|(id, provider)| (id.clone(), (provider.clone(), addressing.sharers(provider), role(id).is_here())));
-        self.providers.run(providers.collect(), |id, (provider, sharers, is_owner)| {
-            let (context, provider) = (context.clone(), provider.clone());
-            if !is_owner {
-                return tokio::spawn(provider::check_credentials(context, id.clone(), provider));
-            }
-            let (reset, ip) = (self.reset.clone(), provider.address.ip);
-            let on_assigned = move || reset.repeat(ip);
-            tokio::spawn(provider::keep_assigned(
-                context,
-                id.clone(),
-                (provider, *sharers),
-                self.added.contains(id),
-                on_assigned,
-            ))
+        self.providers.run(wanted_clients(config, &duties), |id, settings| {
+            let client = Client::new(id.clone(), settings.clone(), &self.added, &duties, clock::now());
+            let (reset, ip) = (self.reset.clone(), settings.provider.address.ip);
+            tokio::spawn(provider::run(context.clone(), client, move || reset.repeat(ip)))
         });
         let probes = addressing.probes.iter().filter(|(_, group)| duties.probed.contains(*group));
         let probes = probes.map(|(port, group)| {
@@ -173,12 +150,4 @@ impl Addresses {
             .run(probes.collect(), |port, settings| tokio::spawn(probe::serve(context.clone(), *port, *settings)));
         self.anycast.update(context, config, duties.is_draining);
     }
-}
-
-/// Returns false on a witness, and on a node that the line of the resource excludes with `nobody`.
-fn may_run_here(config: &Config, resource: &ResourceId) -> bool {
-    let local = &config.cluster.local;
-    let Some((group, _)) = config.resources.resource(resource) else { return false };
-    let is_closed = group.preferred.iter().any(|name| name.is_nobody() && !config.cluster.nodes.contains(name));
-    !config.resources.is_witness(local) && (!is_closed || group.preferred.contains(local))
 }

@@ -30,6 +30,11 @@ impl Loop {
             input.clone()
         });
         controller.handle(now, input, &mut out);
+        if let Some(Err(violation)) = self.invariants.as_mut().map(|checker| checker.check(controller, &out)) {
+            // Later reports would only repeat the first.
+            self.invariants = None;
+            tracing::error!("an invariant is broken, which is a bug in hearthd: {violation}");
+        }
         if is_reconfigured || controller.resource_files() != files {
             // Before anybody is told of new names, or they are written down.
             let seals = crate::secrets::collect_names(

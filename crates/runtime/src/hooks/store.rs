@@ -3,10 +3,10 @@
 //! The one in the run directory is exact, and is written before and after each call. The one in the state directory only lists the
 //! hooks, so that one which is removed while the node is down still gets its last call. No call waits for that disk.
 
-use super::table::{Entry, LastCall, Table};
 use crate::files::{replace, write_private};
 use crate::{Folders, secrets, vault};
 use hearth_controller::HookState;
+use hearth_duties::hooks::{Entry, LastCall, Table};
 use hearth_types::{GroupId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -75,8 +75,7 @@ impl Store {
 
     pub(super) fn save(&mut self, table: &Table, call: Option<Call>) {
         let hooks = table.entries().to_vec();
-        let active = hooks.iter().filter(|entry| entry.is_active()).map(|entry| entry.with_told(LastCall::Uncertain));
-        self.list(active.collect());
+        self.list(table.for_next_boot());
         let is_saved = !hooks.is_empty() && {
             let written = write_private(&self.run_file, encode(hooks, call).as_bytes());
             written.inspect_err(|error| tracing::warn!("cannot write {}: {error}", self.run_file.display())).is_ok()
@@ -134,8 +133,30 @@ fn write_lists(directory: &Path, texts: &mpsc::Receiver<String>) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::table::tests::{calls, change, entry};
     use super::*;
+    use hearth_duties::hooks::Change;
+
+    fn entry(group: &str, name: &str, program: &str) -> Entry {
+        let hook = hearth_config::Hook { program: program.into(), args: Vec::new(), timeout: Duration::from_secs(20) };
+        Entry::new(group.into(), name.into(), hook, [group.into()].into())
+    }
+
+    fn set_state(table: &mut Table, group: &str, state: HookState) {
+        let (name, hooks, group) = (group.into(), Vec::new(), group.into());
+        let change = hearth_controller::Notification { group, name, hooks, state, priority: 100, is_adopted: false };
+        table.apply(Change::State(change));
+    }
+
+    /// Makes the calls that are due, and lists them.
+    fn calls(table: &mut Table) -> String {
+        let mut calls = Vec::new();
+        while let Some((index, state)) = table.next_call(Timestamp::ZERO) {
+            let entry = table.begin_call(index);
+            calls.push(format!("{} {} {}", entry.hook.program, entry.name, state.as_str()));
+            table.end_call(index, true, Timestamp::ZERO);
+        }
+        calls.join(", ")
+    }
 
     /// Opens a sample of `tests/cargo/stored` in the run directory, or else in the state directory.
     fn open(sample: &str, is_same_boot: bool, configured: Vec<Entry>) -> (Table, Option<Call>) {
@@ -154,8 +175,8 @@ mod tests {
         let groups = ["10.0.0.50/24", "10.0.0.51/24", "10.0.0.52/24", "10.0.0.53/24"];
         let (mut table, _) = open("hooks.json", true, groups.map(|group| entry(group, group, "dns")).into());
         let states = [HookState::Master, HookState::Backup, HookState::Fault, HookState::Backup];
-        groups.into_iter().zip(states).for_each(|(group, state)| table.set_state(&change(group, state)));
-        assert_eq!(calls(&mut table, 0, true), "dns 10.0.0.53/24 BACKUP");
+        groups.into_iter().zip(states).for_each(|(group, state)| set_state(&mut table, group, state));
+        assert_eq!(calls(&mut table), "dns 10.0.0.53/24 BACKUP");
     }
 
     #[test]
@@ -163,9 +184,9 @@ mod tests {
         let (mut table, call) =
             open("hooks-2.json", true, vec![entry("ip", "web", "/dns"), entry("ip", "web", "/route")]);
         assert_eq!(call.map(|call| call.deadline), Some(Timestamp(90_000_000_000)));
-        table.on_members_stopped(&["old".into()].into());
-        table.set_state(&change("ip", HookState::Master));
-        assert_eq!(calls(&mut table, 0, true), "/mail shop STOP, /route web MASTER");
+        table.apply(Change::Stopped(["old".into()].into()));
+        set_state(&mut table, "ip", HookState::Master);
+        assert_eq!(calls(&mut table), "/mail shop STOP, /route web MASTER");
         assert_eq!(open("hooks-2.json", false, Vec::new()).0.retired_members().count(), 3);
     }
 }

@@ -1,9 +1,11 @@
 //! What must always hold (protocol section 8), one file each, judged by what kernels, agents and power really do.
 
+mod adoption;
 mod agreement;
 mod authentic;
 mod bounds;
 mod cause;
+mod commands;
 mod double;
 mod double_start;
 mod fence_loop;
@@ -13,9 +15,11 @@ mod liveness;
 mod moves;
 mod needless;
 mod nowhere;
+mod obligations;
 mod one_owner;
 mod order;
 mod overlap;
+mod premature;
 mod put_back;
 mod quarantine;
 mod restart;
@@ -27,11 +31,12 @@ mod unstopped;
 mod witness;
 
 pub use liveness::unwell;
+pub(crate) use obligations::unmet_obligation;
 
 use crate::act::Act;
 use crate::agent::LiveOp;
 use crate::site::Site;
-use hearth_control::Status;
+use hearth_control::{Reply, Status};
 use hearth_controller::Event;
 use hearth_types::{OpAction, OpOutcome, ResourceId, ResourceSpec, Timestamp};
 use std::time::Duration;
@@ -121,6 +126,20 @@ pub enum Seen<'a> {
         /// It is: nothing has happened to the machine yet.
         resets: bool,
     },
+    /// A daemon has given its last reply to a command.
+    Answered {
+        /// The key of the command in [`Site::orders`].
+        token: u64,
+        /// The reply.
+        reply: &'a Reply,
+    },
+    /// A provider has accepted a node's request for an address.
+    AddressRequested {
+        /// The node.
+        node: usize,
+        /// The virtual IP.
+        resource: &'a ResourceId,
+    },
     /// A write became durable.
     Written {
         /// Where.
@@ -133,6 +152,7 @@ pub struct Blame<'a> {
     at: Timestamp,
     checker: &'static str,
     complaints: &'a mut Vec<Complaint>,
+    known_gaps: &'a mut Vec<Complaint>,
 }
 
 impl Blame<'_> {
@@ -141,6 +161,11 @@ impl Blame<'_> {
         if self.complaints.len() < COMPLAINTS_MAX {
             self.complaints.push(Complaint { at: self.at, checker: self.checker, text });
         }
+    }
+
+    /// Records a violation that the daemon is known to commit. A test keeps a run that shows it, and fails once it is fixed.
+    pub fn known_gap(&mut self, text: String) {
+        self.known_gaps.push(Complaint { at: self.at, checker: self.checker, text });
     }
 }
 
@@ -181,6 +206,7 @@ pub trait Checker: Fork + Send {
 pub struct Checkers {
     all: Vec<Box<dyn Checker>>,
     on_inputs: Vec<usize>,
+    known_gaps: Vec<Complaint>,
     gap: gap::Gap,
     double: double::Double,
 }
@@ -211,6 +237,10 @@ impl Checkers {
             Box::<shown::Shown>::default(),
             Box::<restart::Restart>::default(),
             Box::<survivor::Survivor>::default(),
+            Box::<obligations::Obligations>::default(),
+            Box::<commands::Commands>::default(),
+            Box::<premature::Premature>::default(),
+            Box::<adoption::Adoption>::default(),
         ];
         Checkers::of(all)
     }
@@ -222,7 +252,7 @@ impl Checkers {
 
     fn of(all: Vec<Box<dyn Checker>>) -> Checkers {
         let on_inputs = (0..all.len()).filter(|at| all[*at].sees_inputs()).collect();
-        Checkers { all, on_inputs, gap: gap::Gap::default(), double: double::Double::default() }
+        Checkers { all, on_inputs, known_gaps: Vec::new(), gap: gap::Gap::default(), double: double::Double::default() }
     }
 
     /// Others that have seen the same.
@@ -230,6 +260,7 @@ impl Checkers {
         Checkers {
             all: self.all.iter().map(|checker| checker.fork()).collect(),
             on_inputs: self.on_inputs.clone(),
+            known_gaps: self.known_gaps.clone(),
             gap: self.gap.clone(),
             double: self.double.clone(),
         }
@@ -239,13 +270,15 @@ impl Checkers {
         if matches!(seen, Seen::Outputs { .. } | Seen::Deadline { .. }) {
             for at in &self.on_inputs {
                 let checker = &mut self.all[*at];
-                let mut blame = Blame { at: site.now, checker: checker.name(), complaints };
+                let mut blame =
+                    Blame { at: site.now, checker: checker.name(), complaints, known_gaps: &mut self.known_gaps };
                 checker.see(site, seen, &mut blame);
             }
             return;
         }
         for checker in &mut self.all {
-            let mut blame = Blame { at: site.now, checker: checker.name(), complaints };
+            let mut blame =
+                Blame { at: site.now, checker: checker.name(), complaints, known_gaps: &mut self.known_gaps };
             checker.see(site, seen, &mut blame);
         }
     }
@@ -254,16 +287,22 @@ impl Checkers {
         self.gap.pass(site, until);
         self.double.pass(site, until);
         for checker in &mut self.all {
-            let mut blame = Blame { at: site.now, checker: checker.name(), complaints };
+            let mut blame =
+                Blame { at: site.now, checker: checker.name(), complaints, known_gaps: &mut self.known_gaps };
             checker.pass(site, until, &mut blame);
         }
     }
 
     pub(crate) fn end(&mut self, site: &Site, complaints: &mut Vec<Complaint>) {
         for checker in &mut self.all {
-            let mut blame = Blame { at: site.now, checker: checker.name(), complaints };
+            let mut blame =
+                Blame { at: site.now, checker: checker.name(), complaints, known_gaps: &mut self.known_gaps };
             checker.end(site, &mut blame);
         }
+    }
+
+    pub(crate) fn known_gaps(&self) -> &[Complaint] {
+        &self.known_gaps
     }
 
     /// Whether time must be shown to the checkers in any case.

@@ -28,8 +28,6 @@ pub struct Nowhere {
     up: Vec<usize>,
     /// Nodes that have a duplicate on the network.
     clones: BTreeSet<usize>,
-    /// Daemons that were told to stop, by the number of their run.
-    leaving: BTreeMap<usize, u64>,
 }
 
 impl Checker for Nowhere {
@@ -43,9 +41,6 @@ impl Checker for Nowhere {
             Seen::Act(act) => {
                 if let Act::Clone(node, there) = act {
                     let _ = if *there { self.clones.insert(*node) } else { self.clones.remove(node) };
-                }
-                if let Act::Stop(node) = act {
-                    self.leaving.insert(*node, site.machines[*node].run);
                 }
                 self.since.clear();
             }
@@ -74,9 +69,11 @@ impl Nowhere {
             Some(_) => site.machines.iter().any(|machine| machine.answers_until(&spec.id) > site.now),
             None => site.machines.iter().any(|machine| machine.kernel.runs(&spec.id)),
         };
-        let may_run = |node: &&usize| site.layout.witness != Some(**node) && !self.leaves(site, **node);
-        let able = up.iter().filter(may_run).find(|node| site.machines[**node].carrier[0]);
+        let may_run = |node: &&usize| site.layout.witness != Some(**node) && !site.is_leaving(**node);
+        let is_in_standby = |node: usize| up.iter().any(|observer| site.is_in_standby(*observer, node));
         for group in groups {
+            let is_fit = |node: usize| site.machines[node].carrier[0] && site.passes_needs(node, &group.id);
+            let able = up.iter().filter(may_run).find(|node| is_fit(**node) && !is_in_standby(**node));
             let missing = group.resources.iter().find(|spec| !is_served(spec));
             let Some((missing, able)) = missing.zip(able).filter(|_| self.is_judged(site, group, &up, &down)) else {
                 self.since.remove(&group.id);
@@ -98,10 +95,6 @@ impl Nowhere {
         }
     }
 
-    fn leaves(&self, site: &Site, node: usize) -> bool {
-        self.leaving.get(&node) == Some(&site.machines[node].run)
-    }
-
     /// Returns true if only cables, and nodes that the cluster can do without, are in the way of a group.
     fn is_judged(&self, site: &Site, group: &GroupSpec, up: &[usize], down: &[usize]) -> bool {
         let is_sound = |spec: &ResourceSpec| !site.failed_agents.contains(&spec.id) && !site.excuse.misleads(&spec.id);
@@ -115,13 +108,12 @@ impl Nowhere {
             let machine = &site.machines[node];
             let disk = machine.disk.works(site.now);
             let agents = machine.agents.trouble == 0 && machine.agents.flaws.is_empty();
-            let is_current = machine.package == hearth_wire::NEWEST_VERSION;
-            let files = machine.variant == site.machines[up[0]].variant && is_current;
+            let files = machine.variant == site.machines[up[0]].variant && !site.is_outdated(node);
             let mut others = up.iter().copied().filter(|other| *other != node);
             let together = others.all(|other| site.together(node, other) && pass(node, other) && pass(other, node));
             // A daemon that was told to stop may take any time to stop its resources.
             let has = || group.resources.iter().any(|spec| machine.kernel.runs(&spec.id));
-            let stays = !self.leaves(site, node) || !has();
+            let stays = !site.is_leaving(node) || !has();
             stays && machine.awake() && machine.switching == 0 && disk && agents && files && together
         };
         let records = || up.iter().filter_map(|node| site.machines[*node].controller.as_ref()?.record());
@@ -163,7 +155,8 @@ fn is_failover_promised(site: &Site, group: &GroupSpec, up: &[usize], down: &[us
                 voters.filter(|voter| up.contains(voter)).count() * 2 > record.voters.len()
             })
         };
-        return up.iter().all(has_majority) && (can_fence || !has(|spec| spec.address().is_none()));
+        return up.iter().all(has_majority)
+            && (can_fence || !has(|spec| spec.address().is_none() && !spec.owns.is_empty()));
     }
     let survivor = &site.machines[up[0]];
     let has_filesystem = has(|spec| matches!(spec.kind, ResourceKind::Filesystem { .. }));

@@ -30,14 +30,15 @@ fn pair(site: &Site, one: usize, other: usize, until: Timestamp, blame: &mut Bla
     let (a, b) = (&site.machines[one], &site.machines[other]);
     let names = || format!("{} and {}", site.name(one), site.name(other));
     // Of a pair that nothing resets, a daemon that is gone leaves its scripts to what the permit clears.
-    let vouched_for = site.layout.ends_what_is_lost() || !site.is_pair() || (a.awake() && b.awake());
+    let vouched_for = |spec| !site.layout.fails_over_unguarded(spec) || !site.is_pair() || (a.awake() && b.awake());
     let both_write = site.writes(one) && site.writes(other);
     for (resource, active) in a.kernel.running.iter() {
         if !b.kernel.runs(resource) || site.excuse.excuses(resource) || site.excuse.lied(one, other, resource) {
             continue;
         }
         if active.spec.address().is_none() {
-            if vouched_for && both_write && !site.excuse.scripts && a.lives() && b.lives() {
+            let is_exclusive = vouched_for(&active.spec) && !site.excuse.permits_two(&active.spec);
+            if is_exclusive && !site.is_stateless(resource) && both_write && a.lives() && b.lives() {
                 blame.that(format!("{resource} runs on {}", names()));
             }
             continue;

@@ -2,7 +2,7 @@
 //! to start it again. Faults of other nodes are no reason while a majority remains.
 
 use super::{Blame, Checker, Seen};
-use crate::act::Act;
+use crate::act::{Act, FeatureAct, ProgramMode};
 use crate::layout::ms;
 use crate::network::Quality;
 use crate::shared::PathMode;
@@ -85,6 +85,8 @@ impl Restart {
         let excuse = &site.excuse;
         let is_degraded = site.network.quality.iter().any(|quality| *quality != Quality::GOOD);
         let is_unsettled = is_degraded || !self.clones.is_empty() || excuse.addresses || excuse.believes_lies();
+        // A slow disk can delay a move for longer than its aftermath.
+        let is_unsettled = is_unsettled || site.has_pending_move();
         for node in site.nodes() {
             let is_renewed = site.machines[node].awake() && (site.is_pair() || has_majority(site, node));
             // A gap is also measured when it ends, because nothing is sampled while all nodes are frozen.
@@ -118,14 +120,14 @@ fn is_intervention(act: &Act) -> bool {
             | Act::ByHand { .. }
             | Act::LoseState(_)
             | Act::Restore(_)
+            | Act::Feature(_, FeatureAct::Move(..) | FeatureAct::NodeStandby(..) | FeatureAct::StopAll)
     )
 }
 
-/// Returns true if the node has power, a working disk and the current program.
+/// Returns true if the node has power, a working disk, and a daemon that supports the wire version in use.
 fn is_fit(site: &Site, node: usize) -> bool {
     let machine = &site.machines[node];
-    let is_current = machine.package == hearth_wire::NEWEST_VERSION;
-    machine.lives() && machine.disk.works(site.now) && is_current
+    machine.lives() && machine.disk.works(site.now) && !site.is_outdated(node)
 }
 
 fn is_healthy(site: &Site, node: usize) -> bool {
@@ -134,7 +136,8 @@ fn is_healthy(site: &Site, node: usize) -> bool {
     let paths = machine.pingable && machine.slot.path == PathMode::Works && !machine.carrier.contains(&false);
     // In a split, this node may be on the side that must give way.
     let mut peers = site.nodes().filter(|peer| *peer != node && site.machines[*peer].awake());
-    is_fit(site, node) && agents && paths && peers.all(|peer| site.together(node, peer))
+    let programs = machine.programs.failing_checks.is_empty() && machine.programs.provider == ProgramMode::Works;
+    is_fit(site, node) && agents && paths && programs && peers.all(|peer| site.together(node, peer))
 }
 
 /// Returns true if the node is the only voter, and so has no lease that could expire.

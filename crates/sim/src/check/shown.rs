@@ -101,7 +101,11 @@ impl Shown {
             let lately = started_at.is_some_and(|at| site.now.since(*at) < site.layout.timing.lease());
             let serves = spec.address().is_none() || machine.answers_until(&spec.id) > site.now;
             let runs = machine.awake() && machine.kernel.runs(&spec.id) && serves && !lately;
-            if !runs || site.excuse.excuses(&spec.id) || site.excuse.lied(node, other, &spec.id) {
+            if !runs
+                || site.is_stateless(&spec.id)
+                || site.excuse.excuses(&spec.id)
+                || site.excuse.lied(node, other, &spec.id)
+            {
                 continue;
             }
             if let Some(sign) = sign(site, node, other, spec)

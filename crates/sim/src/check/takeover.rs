@@ -44,7 +44,8 @@ impl Checker for Takeover {
                 for (other, at) in starts.iter().filter(|(other, _)| *other != node) {
                     let machine = &site.machines[*other];
                     let given_up = self.given_up.get(other).is_some_and(|given_up| given_up >= at);
-                    let excused = site.excuse.scripts || site.excuse.addresses || site.excuse.excuses(&spec.id);
+                    let excused =
+                        site.excuse.permits_two(spec) || site.excuse.excuses(&spec.id) || site.is_stateless(&spec.id);
                     // Where a fence device is configured, no word counts but its own, and that shows in the hardware.
                     let given_up = given_up && !(site.layout.is_fenced() && spec.address().is_none());
                     let excused = excused || site.excuse.lied(*node, *other, &spec.id);

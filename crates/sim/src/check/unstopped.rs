@@ -7,7 +7,6 @@ use crate::disk::DiskMode;
 use crate::layout::ms;
 use crate::site::Site;
 use hearth_types::{OpAction, OpOutcome, ResourceId, Timestamp};
-use hearth_wire::NEWEST_VERSION;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -23,8 +22,6 @@ pub struct Unstopped {
     /// Machines that said last of something that it did not stop, whatever it was.
     failing: BTreeMap<(usize, ResourceId), u64>,
     fences: BTreeMap<usize, u32>,
-    /// Runs that leave in order.
-    leaving: BTreeMap<usize, u64>,
     /// Machines of which a copy runs: nobody heeds either.
     clones: BTreeSet<usize>,
 }
@@ -35,9 +32,6 @@ impl Checker for Unstopped {
     }
 
     fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
-        if let Seen::Act(Act::Stop(node)) = seen {
-            self.leaving.insert(*node, site.machines[*node].run);
-        }
         if let Seen::Act(Act::Clone(node, there)) = seen {
             _ = if *there { self.clones.insert(*node) } else { self.clones.remove(node) };
         }
@@ -64,7 +58,7 @@ impl Checker for Unstopped {
                 let key = (*node, op.spec.id.clone());
                 if !failed {
                     self.stuck.remove(&key);
-                } else if site.layout.stonith && op.run == site.machines[*node].run && !self.leaves(*node, op.run) {
+                } else if site.layout.stonith && op.run == site.machines[*node].run && !site.is_leaving(*node) {
                     self.stuck.entry(key).or_insert((op.run, site.now));
                 }
             }
@@ -79,14 +73,10 @@ impl Checker for Unstopped {
 }
 
 impl Unstopped {
-    fn leaves(&self, node: usize, run: u64) -> bool {
-        self.leaving.get(&node) == Some(&run)
-    }
-
     fn judge(&mut self, site: &Site, blame: &mut Blame<'_>) {
         self.stuck.retain(|(node, resource), (run, _)| {
             let machine = &site.machines[*node];
-            machine.run == *run && machine.kernel.runs(resource)
+            machine.run == *run && machine.kernel.runs(resource) && !site.is_leaving(*node)
         });
         self.failing.retain(|(node, _), run| site.machines[*node].run == *run);
         let nodes: BTreeSet<usize> = self.stuck.keys().chain(self.failing.keys()).map(|(node, _)| *node).collect();
@@ -127,7 +117,10 @@ fn is_calm(site: &Site, stuck: usize) -> bool {
     let well = |node: usize| {
         let machine = &site.machines[node];
         let hardware = machine.carrier.iter().all(|carrier| *carrier) && machine.disk.mode == DiskMode::Fast;
-        let works = machine.switch == SwitchMode::Works && machine.switching == 0 && machine.package == NEWEST_VERSION;
+        let works = machine.switch == SwitchMode::Works
+            && machine.switching == 0
+            && !site.is_outdated(node)
+            && !site.is_leaving(node);
         machine.awake() && !machine.disk.failed && hardware && works && epoch(node).is_some()
     };
     let one = site.nodes().all(|node| well(node) && epoch(node) == epoch(stuck));

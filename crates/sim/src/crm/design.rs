@@ -77,6 +77,8 @@ pub struct Meta {
     pub unmanaged: bool,
     /// `maintenance=true`.
     pub maintenance: bool,
+    /// `stateless=true`.
+    pub stateless: bool,
     /// If not 0, a `migration-threshold` is written that is too high to be reached.
     pub revision: u32,
 }
@@ -206,6 +208,7 @@ impl Meta {
             (self.stopped, "target-role=Stopped".to_owned()),
             (self.unmanaged, "is-managed=false".to_owned()),
             (self.maintenance, "maintenance=true".to_owned()),
+            (self.stateless, "stateless=true".to_owned()),
             (self.revision > 0, format!("migration-threshold={}", 1000 + self.revision)),
         ];
         flags.into_iter().filter_map(|(is_set, word)| is_set.then_some(word)).collect()

@@ -21,18 +21,23 @@ pub fn draw(seed: u64, nodes: Option<usize>) -> Plan {
     }
     let mut design = generator.design.clone();
     add_sequences(&mut design, &mut Rng::new(seed, "sequences"));
+    let mut boundaries = Vec::new();
     while generator.episodes.len() < 8 {
+        boundaries.push(generator.episodes.len());
         generator.incident(true);
     }
     let Generator { mut rng, episodes, .. } = generator;
-    Plan {
+    let mut plan = Plan {
         seed,
         design,
         episodes,
         loads: rng.chance(700),
         driver_monitors: rng.chance(500),
         uses_overrides: rng.chance(500),
-    }
+        features: None,
+    };
+    super::features::add(&mut plan, &boundaries);
+    plan
 }
 
 /// Adds orders between stops and starts. They may point in any direction, so their waits may form a cycle.

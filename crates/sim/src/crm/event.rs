@@ -43,6 +43,10 @@ pub enum Event {
     Edit(Vec<Edit>),
     /// `hearth resource restart` of a primitive.
     Restart(String),
+    /// A fault or command that concerns one of the optional features.
+    Act(crate::Act),
+    /// All daemons are replaced by new ones without a state, which start with `--adopt`.
+    Adoption,
 }
 
 /// A fault of the whole cluster.
@@ -56,6 +60,8 @@ pub enum Outage {
     Partition(usize),
     /// `hearth stop` on every node, beginning with this one, with this pause in between.
     Shutdown(usize, Duration),
+    /// `hearth stop --all` on this node.
+    StopAll(usize),
 }
 
 /// A boolean meta attribute.

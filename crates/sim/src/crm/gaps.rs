@@ -23,7 +23,7 @@ pub const KNOWN_GAPS: [KnownGap; 2] = [
     },
     KnownGap {
         kind: Kind::NeedlessStop,
-        circumstance: Circumstance::FewerPromoted,
+        circumstance: Circumstance::RenumberedPromotion,
         reason: "promoted roles are numbered, so an instance that must change its number is demoted and promoted again",
     },
 ];

@@ -7,6 +7,7 @@
 mod design;
 mod draw;
 mod event;
+mod features;
 mod gaps;
 mod journal;
 mod judge;
@@ -15,6 +16,7 @@ mod play;
 mod report;
 pub(crate) mod service;
 
+pub use crate::faults::features::Features;
 pub use design::{Cloning, Constraint, Design, Meta, OrderKind, Primitive, Role, Score, Target, Unit};
 pub use draw::draw;
 pub use event::{Edit, Episode, Event, Flag, Outage};

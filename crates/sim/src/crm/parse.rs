@@ -21,20 +21,32 @@ impl Layout {
     /// # Panics
     /// Panics if the parser refuses the text.
     pub fn add_crm(&mut self, text: &str) -> usize {
-        let names: Vec<&str> = self.names.iter().map(|name| name.as_str()).collect();
-        let sources = Sources {
-            ha_cf: Some(format!("node {}\nbcast eth0\n", names.join(" "))),
-            authkeys: Some("auth 1\n1 sha256 of-the-simulator\n".into()),
-            authkeys_mode: Some(0o600),
-            crm: Some(text.into()),
-            ..Sources::default()
-        };
-        let parsed = parse(&sources, &FullyInstalled);
-        let config = parsed.config.unwrap_or_else(|| panic!("{text}\n{:#?}", parsed.complaints));
+        let config = self.parse(self.haresources.as_deref(), Some(text));
         self.variants.truncate(self.crm.len());
         self.variants.push(config.resources.groups.clone());
         self.crm.push(CrmFile { text: text.to_owned(), config: Arc::new(config) });
         self.crm.len() - 1
+    }
+
+    /// Returns what the daemon's parser makes of these files, with short timers for checks and providers.
+    pub(crate) fn parse(&self, haresources: Option<&str>, crm: Option<&str>) -> Config {
+        let names: Vec<&str> = self.names.iter().map(|name| name.as_str()).collect();
+        let mut ha_cf = format!("node {}\nbcast eth0\n", names.join(" "));
+        for (kind, interval) in [("needs", "200ms"), ("prefers", "200ms"), ("assigned", "1s")] {
+            if haresources.is_some_and(|text| text.contains(kind)) {
+                ha_cf += &format!("monitor {interval} {kind}\n");
+            }
+        }
+        let sources = Sources {
+            ha_cf: Some(ha_cf + if haresources.is_some() { "timeout start 2s\n" } else { "" }),
+            authkeys: Some("auth 1\n1 sha256 of-the-simulator\n".into()),
+            authkeys_mode: Some(0o600),
+            haresources: haresources.map(str::to_owned),
+            crm: crm.map(str::to_owned),
+            ..Sources::default()
+        };
+        let parsed = parse(&sources, &FullyInstalled);
+        parsed.config.unwrap_or_else(|| panic!("{haresources:?}\n{}\n{:#?}", crm.unwrap_or(""), parsed.complaints))
     }
 }
 
@@ -56,7 +68,9 @@ impl Environment for FullyInstalled {
         host.parse().map(|ip| vec![ip]).map_err(|_| "no such host".into())
     }
     fn script(&self, name: &str) -> Option<(AgentClass, String)> {
-        Some((AgentClass::Heartbeat, name.into()))
+        // A script with one of these names would replace the built-in word.
+        let is_built_in = ["assigned", "needs", "notify", "prefers"].contains(&name);
+        (!is_built_in).then(|| (AgentClass::Heartbeat, name.into()))
     }
     fn scripts(&self) -> Vec<String> {
         Vec::new()

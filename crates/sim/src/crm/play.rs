@@ -5,8 +5,9 @@ use super::event::{Edit, Episode, Event, Flag, Outage};
 use super::journal::{Fact, Instance};
 use super::judge::{Judge, Kind, Violation};
 use crate::check::Checkers;
+use crate::faults::features::{self, Features};
 use crate::layout::{Layout, LinkKind, ms};
-use crate::{Act, Mutant, Rng, World, story};
+use crate::{Act, FeatureAct, Mutant, Rng, World, story};
 use hearth_control::{Request, ResourceAction, Status};
 use hearth_types::Timestamp;
 use std::time::Duration;
@@ -19,7 +20,7 @@ const QUIET_WHILE_WRONG: Duration = ms(12_000);
 /// The longest time that an episode may take.
 const EPISODE_MAX: Duration = ms(45_000);
 /// The checkers of `crate::check` that do not assume haresources groups.
-const PROTOCOL_CHECKERS: [&str; 3] = ["agreement", "bounds", "cause"];
+const PROTOCOL_CHECKERS: [&str; 6] = ["agreement", "bounds", "cause", "obligations", "commands", "premature"];
 
 /// Everything that a run depends on.
 #[derive(Clone, Debug, PartialEq)]
@@ -36,6 +37,8 @@ pub struct Plan {
     pub driver_monitors: bool,
     /// True if `hearth resource stop` and `hearth node standby` take the place of the edits that mean the same.
     pub uses_overrides: bool,
+    /// The optional features. `hearth apply` takes the place of the other ways to edit.
+    pub features: Option<Features>,
 }
 
 /// The result of a run.
@@ -67,12 +70,20 @@ pub fn play(plan: &Plan, mutant: Option<Mutant>) -> Outcome {
 
 /// Returns fenced nodes with this resources.crm, whose OCF agents keep a journal. No daemon is started.
 pub fn new_world(crm: &str, nodes: usize, seed: u64, driver_monitors: bool, mutant: Option<Mutant>) -> World {
+    world_of(new_layout(nodes, driver_monitors), crm, seed, mutant)
+}
+
+fn new_layout(nodes: usize, driver_monitors: bool) -> Layout {
     let mut layout = Layout::new(nodes);
     // Heartbeats dominate the cost of a run, so there are few of them.
     layout.links = vec![LinkKind::Network];
     let timing = &mut layout.timing;
     (timing.keepalive, timing.warntime, timing.deadtime, timing.initdead) = (ms(200), ms(500), ms(1000), ms(2000));
     (layout.stonith, layout.watches) = (true, driver_monitors);
+    layout
+}
+
+fn world_of(mut layout: Layout, crm: &str, seed: u64, mutant: Option<Mutant>) -> World {
     layout.add_crm(crm);
     let mut world = World::new(layout, seed, mutant);
     world.checkers = Checkers::only(&PROTOCOL_CHECKERS);
@@ -97,7 +108,12 @@ struct Player<'a> {
 impl Player<'_> {
     fn new(plan: &Plan, mutant: Option<Mutant>) -> Player<'_> {
         let text = plan.design.misread(mutant).text();
-        let world = new_world(&text, plan.design.nodes, plan.seed, plan.driver_monitors, mutant);
+        let mut layout = new_layout(plan.design.nodes, plan.driver_monitors);
+        if let Some(features) = &plan.features {
+            (layout.ping_nodes, layout.applies) = (features.ping_nodes, features.applies);
+            (layout.haresources, layout.timing.deadping) = (Some(features.haresources(0)), layout.timing.deadtime);
+        }
+        let world = world_of(layout, &text, plan.seed, mutant);
         let (design, rng) = (plan.design.clone(), Rng::new(plan.seed, "crm player"));
         let judge = Judge::new(design.clone());
         Player { plan, world, judge, design, rng, judged: 0, active_at: Timestamp::ZERO, overridden: None }
@@ -115,6 +131,9 @@ impl Player<'_> {
             if let Some((delay, event)) = &episode.overlap {
                 self.wait(*delay);
                 self.perform(event);
+            }
+            if matches!(episode.event, Event::Act(_)) {
+                self.wait(features::PAUSE);
             }
             outcome.violations.extend(self.settle());
             if outcome.failures().next().is_some() {
@@ -172,8 +191,20 @@ impl Player<'_> {
 
     fn judge_state(&self) -> Vec<Violation> {
         let site = &self.world.site;
-        let statuses: Vec<Status> = site.nodes().filter_map(|node| site.status(node)).collect();
-        self.judge.at_rest(site.now, &statuses)
+        let mut statuses: Vec<Status> = site.nodes().filter_map(|node| site.status(node)).collect();
+        // The checkers in `crate::check` judge the resources of haresources, whose outage rightly affects the health.
+        let is_side_group = |id: &str| id == features::ADDRESS;
+        let is_down = statuses.iter().any(|status| {
+            status.groups.iter().any(|it| is_side_group(&it.id) && it.state != "started")
+                || status.summary.contains("No online node serves the anycast address")
+        });
+        for status in &mut statuses {
+            status.groups.retain(|group| !is_side_group(&group.id));
+            status.resources.retain(|resource| !is_side_group(&resource.id));
+        }
+        let mut violations = self.judge.at_rest(site.now, &statuses);
+        violations.retain(|violation| !is_down || violation.kind != Kind::WrongHealth);
+        violations
     }
 
     fn running_daemons(&self) -> Vec<usize> {
@@ -187,6 +218,7 @@ impl Player<'_> {
         let applies = match event {
             Event::Outage(Outage::Shutdown(..)) => true,
             Event::PowerOff(_) | Event::Stop(_) | Event::RestartDaemon(_) | Event::Outage(_) => all_run,
+            Event::Adoption => all_run,
             _ => true,
         };
         if !applies {
@@ -232,6 +264,16 @@ impl Player<'_> {
             Event::Restart(name) => {
                 self.command(Request::Resource { action: ResourceAction::Restart, name: name.clone(), wait: true });
             }
+            Event::Act(act) => self.world.act(act),
+            Event::Adoption => {
+                for node in nodes.clone() {
+                    self.world.act(&Act::LoseState(node));
+                    self.world.act(&Act::Feature(node, FeatureAct::Adopt));
+                    let machine = &mut self.world.site.machines[node];
+                    (machine.volatile, machine.lease) = (None, None);
+                }
+                nodes.for_each(|node| self.world.act(&Act::Start(node)));
+            }
         }
     }
 
@@ -243,6 +285,7 @@ impl Player<'_> {
                 nodes.filter(|node| *node != survivor).for_each(|node| self.world.act(&Act::PowerOff(node)));
             }
             Outage::Partition(node) => self.world.act(&Act::Split(vec![node])),
+            Outage::StopAll(node) => self.world.act(&Act::Feature(node, FeatureAct::StopAll)),
             Outage::Shutdown(first, pause) => {
                 for offset in nodes.clone() {
                     self.world.act(&Act::Stop((first + offset) % nodes.len()));
@@ -338,6 +381,9 @@ impl Player<'_> {
         let variant = layout.add_crm(&text);
         let daemons = self.running_daemons();
         let mut first = *self.rng.pick(&daemons);
+        if self.world.site.layout.applies {
+            return self.world.act(&Act::Feature(first, FeatureAct::Apply(variant)));
+        }
         if self.plan.loads {
             self.world.tell(format!("configure load on {}", self.world.site.name(first)));
             self.world.request(first, Request::Rewrite { before: current, text });

@@ -52,5 +52,6 @@ pub fn report(plan: &Plan, outcome: &Outcome) -> String {
     let edits = plan.episodes.iter().any(|it| matches!(it.event, Event::Edit(_)));
     let note = if edits { " before the edits" } else { "" };
     let (text, log) = (plan.design.text(), &outcome.log);
-    format!("{violations}\nresources.crm{note}:\n\n{text}\nEvents (====) and agent actions:\n\n{log}")
+    let haresources = plan.features.map(|it| format!("haresources:\n\n{}\n", it.haresources(0))).unwrap_or_default();
+    format!("{violations}\n{haresources}resources.crm{note}:\n\n{text}\nEvents (====) and agent actions:\n\n{log}")
 }

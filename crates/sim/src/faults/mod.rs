@@ -1,6 +1,7 @@
 //! Faults that chance alone would rarely draw together, or not leave long enough.
 
 pub(crate) mod blind;
+pub(crate) mod features;
 pub(crate) mod flapping;
 pub(crate) mod lists;
 pub(crate) mod rare;

@@ -5,6 +5,8 @@ use crate::act::{Act, SwitchMode};
 use crate::layout::{Layout, ms};
 use crate::rng::Rng;
 use crate::swarm::{Run, Step};
+use hearth_types::RELEASED_WIRE_VERSION;
+use hearth_wire::NEWEST_VERSION;
 use std::time::Duration;
 
 /// Longer than any checker waits.
@@ -12,7 +14,7 @@ const PAUSE: Duration = ms(4500);
 
 /// Draws the cluster of `seed`, and one to three faults with a pause after each.
 pub fn draw(seed: u64, nodes: Option<usize>) -> Run {
-    let mut layout = crate::draw::draw(seed, nodes).layout;
+    let mut layout = crate::draw::draw_without_features(seed, nodes).layout;
     (layout.moving, layout.is_to_come) = (None, false);
     let mut rng = Rng::new(seed, "sparse");
     let mut steps: Vec<Step> = (0..layout.names.len()).map(|node| step(Act::Start(node), Duration::ZERO)).collect();
@@ -21,7 +23,13 @@ pub fn draw(seed: u64, nodes: Option<usize>) -> Run {
         steps.extend(fault(&mut rng, &layout));
     }
     pause(&mut rng, &mut steps);
-    Run { seed, layout, steps, lost: Vec::new(), list: None }
+    // One run in three has daemons of different releases from the beginning.
+    let mut rng = Rng::new(seed, "sparse packages");
+    for node in (0..layout.names.len()).filter(|_| seed % 3 == 2) {
+        let version = RELEASED_WIRE_VERSION + rng.below(u64::from(NEWEST_VERSION - RELEASED_WIRE_VERSION) + 1) as u8;
+        steps.insert(0, step(Act::Package(node, version), Duration::ZERO));
+    }
+    super::features::add(Run { seed, layout, steps, lost: Vec::new(), list: None }, true)
 }
 
 fn step(act: Act, then: Duration) -> Step {

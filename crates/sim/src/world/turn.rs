@@ -43,6 +43,17 @@ impl World {
         }
         let twin = (self.twins && looked).then(|| Twin::of(controller, now, &input)).flatten();
         controller.handle(now, input, &mut out);
+        if self.site.mutant == Some(Mutant::TicksTooLong) {
+            lengthen_ticks(&mut out);
+        }
+        let violation = machine.invariants.check(controller, &out).err();
+        let violation = violation.map(|text| format!("on {}: {text}", machine.config.cluster.local));
+        self.complaints.extend(violation.map(|text| Complaint { at: self.site.now, checker: "invariant", text }));
+        machine.driver.on_outputs(&out);
+        let local = &machine.config.cluster.local;
+        if out.iter().any(|output| matches!(output, Output::Event(event) if event.is_shutdown_of(local))) {
+            machine.leaving_run = Some(machine.run);
+        }
         // The checker of agreement looks only where something was said.
         let silent = out.is_empty() && before.is_some_and(|before| before != known(controller));
         assert!(!silent, "the record of machine {node} changed, and it said nothing");
@@ -68,6 +79,9 @@ impl World {
     /// Carries out what a daemon has ordered in one turn.
     fn obey(&mut self, node: usize, out: &mut Vec<Output>) {
         let (count, writes) = (out.len(), out.iter().filter(|it| matches!(it, Output::Persist { .. })).count());
+        if writes > 0 {
+            self.note_wire_version(node);
+        }
         // What a step says and what it orders is one moment: the checkers hear the reason first.
         let written = out.iter().rposition(|output| matches!(output, Output::Persist { .. })).map_or(0, |at| at + 1);
         out[written..].sort_by_key(|output| !matches!(output, Output::Event(_)));
@@ -157,6 +171,14 @@ impl World {
         }
         taken_back.into_iter().for_each(|input| self.feed(node, input));
         self.write_next(node);
+    }
+}
+
+fn lengthen_ticks(outputs: &mut [Output]) {
+    for output in outputs {
+        if let Output::GateTick { hold, .. } = output {
+            *hold *= 2;
+        }
     }
 }
 

@@ -1,5 +1,9 @@
 //! Checks: what is asked of a group again and again, because what runs need not answer.
 
+mod hysteresis;
+
+pub use hysteresis::Hysteresis;
+
 use super::{ResourceKind, ResourceSpec};
 use alloc::format;
 use alloc::string::{String, ToString};

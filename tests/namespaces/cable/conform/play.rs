@@ -4,6 +4,7 @@ use super::agent_log::{AGENT, FENCE_AGENT, NODES, parse, timestamp};
 use super::draw::{Plan, Step};
 use super::rules::{placement_error, violations};
 use crate::bench::{disks, programs};
+use crate::bug_check::BugCheck;
 use crate::places::Place;
 use hearth_control::Status;
 use hearth_lab::{Cluster, Files, now, wait_until};
@@ -50,6 +51,8 @@ fn uptime() -> String {
 }
 
 struct Player {
+    /// Dropped before the cluster, whose logs it reads.
+    _logs: BugCheck,
     cluster: Cluster,
     /// The configuration, including what commands have overridden.
     design: Design,
@@ -71,9 +74,10 @@ impl Player {
             scripts: vec![("fence_lab".into(), FENCE_AGENT.into()), ("agent".into(), AGENT.into())],
             ..Files::default()
         };
-        let cluster = Cluster::new(&programs(), &disks(), nodes, &files).unwrap();
+        let mut cluster = Cluster::new(&programs(), &disks(), nodes, &files).unwrap();
+        let logs = BugCheck::new(&mut cluster, nodes);
         let judge = Judge::new(design.clone());
-        let player = Player { cluster, design: design.clone(), judge, judged: 0, online: BTreeSet::new() };
+        let player = Player { _logs: logs, cluster, design: design.clone(), judge, judged: 0, online: BTreeSet::new() };
         std::fs::write(player.log_path(), "").unwrap();
         for node in nodes {
             std::fs::hard_link(player.log_path(), player.cluster.lab.room(node).join("actions")).unwrap();

@@ -12,9 +12,10 @@ fn each_protection_covers_the_faults_that_the_manual_promises() {
     }
 }
 
+/// This is a sample. `./run model` searches all of these worlds.
 #[test]
-fn every_exception_is_real_and_every_safeguard_is_needed() {
-    for world in pair::exceptions().into_iter().chain(pair::without_safeguards()) {
+fn exceptions_are_real_and_safeguards_are_needed() {
+    for world in pair::exceptions().into_iter().take(3).chain(pair::without_safeguards().into_iter().take(3)) {
         let name = world.name.clone();
         assert!(world.search(1).violation.is_some(), "{name}: no violation");
     }

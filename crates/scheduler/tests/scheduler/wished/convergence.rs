@@ -2,9 +2,9 @@
 //!
 //! `HEARTH_SEEDS=FROM..TO` selects other seeds.
 
-use crate::story::Story;
 use super::{NODES, at, cluster, node, rest};
 use crate::seeds::seeds;
+use crate::story::Story;
 use hearth_cib::{AttributeChange, Entry, Holder, Stage};
 use hearth_placement::{Level, Position, Present};
 use hearth_types::{GroupId, NodeName, ResourceId, plain_name};

@@ -44,9 +44,11 @@ impl Judge {
 
     fn check_limits(&self, instance: &Instance, what: &str) -> Option<Violation> {
         let is_rival = |it: &Instance| it.name == instance.name && it.role == instance.role && it.node != instance.node;
-        let rivals = self.states.iter().filter(|(it, state)| is_rival(it) && state.is_active());
-        let rivals: Vec<String> = rivals.map(|(it, _)| it.to_string()).collect();
         let (unit, _) = self.design.primitive(&instance.name)?;
+        // A stateless service does not wait for a node that is cut off.
+        let may_overlap = |it: &Instance| unit.meta.stateless && self.isolated.contains(&it.node);
+        let rivals = self.states.iter().filter(|(it, state)| is_rival(it) && state.is_active() && !may_overlap(it));
+        let rivals: Vec<String> = rivals.map(|(it, _)| it.to_string()).collect();
         let (kind, limit) = match instance.role {
             Role::Started if unit.clone.is_some() => return None,
             Role::Started => (Kind::RunsTwice, 1),

@@ -2,6 +2,7 @@
 
 use super::edges::Edge;
 use super::{Circumstance, Judge, Kind, Phase, Violation};
+use crate::act::{Act, FeatureAct};
 use crate::crm::design::{Constraint, Design, OrderKind, Role, Score};
 use crate::crm::event::{Edit, Event, Flag};
 use crate::crm::journal::{Action, Instance};
@@ -43,6 +44,7 @@ pub(super) struct Activity {
     /// The starts that have succeeded, with the time of their end.
     pub completed: Vec<(Timestamp, Instance)>,
     events: usize,
+    is_adoption: bool,
     mobility: Mobility,
 }
 
@@ -56,11 +58,13 @@ impl Activity {
             _ => Mobility::All,
         };
         let mobility = match event {
-            Event::RestartDaemon(_) => Mobility::None,
+            Event::Act(Act::Ping(..) | Act::Feature(_, FeatureAct::Move(..))) => Mobility::All,
+            Event::RestartDaemon(_) | Event::Adoption | Event::Act(_) => Mobility::None,
             Event::Edit(edits) => edits.iter().map(of_edit).max().unwrap_or_default(),
             Event::Repair | Event::Return | Event::Outage(_) => Mobility::All,
             _ => Mobility::Connected,
         };
+        self.is_adoption |= matches!(event, Event::Adoption);
         (self.began, self.events, self.mobility) = (now, self.events + 1, self.mobility.max(mobility));
     }
 }
@@ -110,11 +114,13 @@ impl Judge {
         // A predecessor that was added or enabled starts under its dependents, which may be restarted for that.
         let started = activity.starts.iter().map(|(_, instance)| instance);
         explained.extend(started.filter(|it| !self.previous.is_enabled(&it.name)));
-        let is_lowered = |it: &Instance| {
+        let is_renumbered = |it: &Instance| {
             let limit = |design: &Design| design.primitive(&it.name).map_or(0, |(unit, _)| unit.promoted_max());
-            it.role == Role::Promoted && limit(&self.design) < limit(&self.previous) && !explained.contains(it)
+            let is_lowered = limit(&self.design) < limit(&self.previous);
+            let is_adopted = activity.is_adoption && limit(&self.design) > 1;
+            it.role == Role::Promoted && (is_lowered || is_adopted) && !explained.contains(it)
         };
-        let renumbered: Vec<&Stop> = activity.stops.iter().filter(|stop| is_lowered(&stop.instance)).collect();
+        let renumbered: Vec<&Stop> = activity.stops.iter().filter(|stop| is_renumbered(&stop.instance)).collect();
         explained.extend(renumbered.iter().map(|stop| &stop.instance));
         let edges = self.restart_edges();
         let follows = |explained: &BTreeSet<&Instance>, dependent: &Instance| {
@@ -134,7 +140,7 @@ impl Judge {
         let needless = activity.stops.iter().filter(|stop| !explained.contains(&stop.instance)).map(violation);
         let hasty = activity.stops.iter().filter(|stop| self.undoes_early_promotion(stop)).map(violation);
         let renumbered =
-            renumbered.into_iter().map(|it| violation(it).in_circumstance(Circumstance::FewerPromoted, true));
+            renumbered.into_iter().map(|it| violation(it).in_circumstance(Circumstance::RenumberedPromotion, true));
         needless.chain(hasty).chain(renumbered).collect()
     }
 

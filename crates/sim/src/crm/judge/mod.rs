@@ -69,8 +69,8 @@ pub enum Kind {
 pub(super) enum Circumstance {
     /// The node cannot run the whole of a cloned group.
     PartialClonedGroup,
-    /// `promoted-max` was lowered, and an instance that stays promoted was demoted in between.
-    FewerPromoted,
+    /// `promoted-max` was lowered or several promoted instances were adopted, and one that stays promoted was demoted in between.
+    RenumberedPromotion,
 }
 
 /// A broken rule.
@@ -194,7 +194,7 @@ impl Judge {
                 self.outage = Some(*outage);
                 match outage {
                     Outage::PowerFailure => {}
-                    Outage::Shutdown(..) => self.down.extend(nodes),
+                    Outage::Shutdown(..) | Outage::StopAll(_) => self.down.extend(nodes),
                     // Either node of a pair can win the race to fence the other.
                     Outage::Partition(_) if nodes.len() == 2 => self.isolated.extend(nodes),
                     Outage::Partition(node) | Outage::LostMajority(node) => _ = self.isolated.insert(*node),

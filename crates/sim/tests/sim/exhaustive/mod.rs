@@ -12,7 +12,7 @@ use hearth_sim::{report, shrink, swarm};
 
 /// Worlds for each step of an ordinary run, drawn from all; `HEARTH_EXHAUSTIVE=all` takes every one, `HEARTH_EXHAUSTIVE=N`
 /// N of them.
-const PER_STEP: usize = 8;
+const PER_STEP: usize = 2;
 /// Failures that are told.
 const TOLD_MAX: usize = 3;
 

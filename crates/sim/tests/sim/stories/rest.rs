@@ -1,7 +1,7 @@
 //! A beat at rest leaves out what could only judge the same again: random worlds come to the same, output by
 //! output and with all that every daemon knows at the end, if no daemon ever rests.
 //!
-//! `HEARTH_SEEDS=0..3000 cargo test -p hearth-sim --test stories rest::` looks at more of them.
+//! `HEARTH_SEEDS=0..3000 cargo test -p hearth-sim --test sim rest::` looks at more of them.
 
 use crate::seeds::seeds;
 use hearth_sim::act::SwitchMode;

@@ -1,7 +1,7 @@
 //! Random worlds of machines that use what few others do: drivers that look after resources by themselves, and the shortest
 //! deadtime.
 //!
-//! `HEARTH_SEEDS=0..3000 cargo test -p hearth-sim --test stories short::` looks at more of them.
+//! `HEARTH_SEEDS=0..3000 cargo test -p hearth-sim --test sim short::` looks at more of them.
 
 use crate::hunt::hunt;
 use crate::seeds::seeds;

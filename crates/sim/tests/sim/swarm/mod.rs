@@ -1,7 +1,9 @@
 //! Whole clusters under random faults, judged from outside (protocol section 8).
 
 mod crm;
+mod features;
 mod found;
+mod known;
 mod mutants;
 mod runs;
 mod standby;

@@ -2,7 +2,7 @@
 
 use crate::hunt::{hunt, in_parallel};
 use hearth_sim::Mutant;
-use hearth_sim::swarm::{draw, draw_sparse};
+use hearth_sim::swarm::{draw_sparse, draw_without_features};
 
 /// What only a majority of more than two can suffer from: that one forgets, or that time proves what is not so.
 const OF_THREE: [Mutant; 3] = [Mutant::IgnoresMarks, Mutant::WatchdogIsLate, Mutant::ForgetsLastPet];
@@ -24,7 +24,7 @@ const MUST_SEE: [(Mutant, &str, u64); 35] = [
     (Mutant::ProbeAffirms, "order", 0),
     (Mutant::ClockStops, "one owner", 896),
     (Mutant::ClockDrifts, "one owner", 312),
-    (Mutant::VisibleBeforeDurable, "agreement", 64),
+    (Mutant::VisibleBeforeDurable, "agreement", 456),
     (Mutant::StaleLease, "one owner", 16),
     (Mutant::Impatient, "one owner", 64),
     (Mutant::AcceptsReplays, "authentic", 32),
@@ -64,7 +64,8 @@ fn the_checkers_see_every_broken_world() {
         let two = OF_TWO.contains(&mutant).then_some(2);
         let nodes = OF_THREE.contains(&mutant).then_some(3).or(two);
         for from in (begin..begin + WITHIN).step_by(PIECE as usize) {
-            let failed = hunt(from..from + PIECE, |seed| draw(seed, nodes).plain(), Some(mutant), usize::MAX);
+            let failed =
+                hunt(from..from + PIECE, |seed| draw_without_features(seed, nodes).plain(), Some(mutant), usize::MAX);
             for (seed, verdict) in &failed {
                 for complaint in &verdict.complaints {
                     others.insert(complaint.checker);

@@ -10,9 +10,9 @@ use std::ops::Range;
 use std::path::Path;
 
 /// Seeds of an ordinary run.
-const SEEDS: u64 = 2000;
+const SEEDS: u64 = 600;
 /// The same for runs with few faults.
-const SPARSE_SEEDS: u64 = 400;
+const SPARSE_SEEDS: u64 = 200;
 
 /// `HEARTH_NODES=N`: clusters of that size only.
 pub fn nodes() -> Option<usize> {

@@ -10,12 +10,16 @@ mod unread;
 
 use hearth_sim::Mutant;
 use hearth_sim::act::{parse, span};
-use hearth_sim::swarm::{Run, Step, draw, judge};
+use hearth_sim::swarm::{Run, Step, draw_without_features, judge};
 use std::time::Duration;
 
 /// Acts and waits (`run 25037us`), one a line, in the cluster of that seed.
 fn told(seed: u64, story: &str) -> Run {
-    let mut run: Run = draw(seed, None);
+    with_story(draw_without_features(seed, None), story)
+}
+
+/// Replaces the steps of a run.
+pub fn with_story(mut run: Run, story: &str) -> Run {
     run.steps.clear();
     for line in story.lines().map(str::trim).filter(|line| !line.is_empty()) {
         match line.strip_prefix("run ") {
@@ -30,6 +34,16 @@ fn must_be_well(seed: u64, story: &str) {
     for run in [told(seed, story), told(seed, story).plain()] {
         let verdict = judge(&run, None);
         assert!(verdict.complaints.is_empty(), "{:?}\n{}", verdict.complaints, verdict.story);
+    }
+}
+
+/// In the first seed, a node without addresses left no note of its lease. In the second, the stop was an operator's takeover,
+/// which a hung disk had delayed.
+#[test]
+fn a_healthy_node_restarts_its_database() {
+    for seed in [7_020_102, 7_013_962] {
+        let verdict = judge(&draw_without_features(seed, None), None);
+        assert!(verdict.complaints.is_empty(), "seed {seed}: {:?}\n{}", verdict.complaints, verdict.story);
     }
 }
 

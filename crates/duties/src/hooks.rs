@@ -12,7 +12,7 @@ const RETRY_PAUSES: [Duration; 3] = [Duration::from_secs(5), Duration::from_secs
 
 /// The result of a hook's last call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum LastCall {
+pub enum LastCall {
     /// The hook has never been called.
     Nothing,
     /// The last call has failed, has not ended, or was made before the node booted.
@@ -23,16 +23,20 @@ pub(super) enum LastCall {
 
 /// One hook of one group. It is identified by what the program sees: its path, its arguments and the group's name.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Entry {
-    pub(super) group: GroupId,
+pub struct Entry {
+    /// The group.
+    pub group: GroupId,
     /// The group's alias, or else its id.
-    pub(super) name: String,
-    pub(super) hook: Hook,
+    pub name: String,
+    /// The program.
+    pub hook: Hook,
     members: BTreeSet<ResourceId>,
-    pub(super) priority: usize,
-    pub(super) told: LastCall,
+    /// The priority that is passed to the program.
+    pub priority: usize,
+    /// The result of its last call.
+    pub told: LastCall,
     /// True if the hook has left the configuration.
-    pub(super) is_retired: bool,
+    pub is_retired: bool,
     /// True if the hook was added while a retired hook had the same program, whose last call could undo what this one has done.
     is_successor: bool,
     /// True if the hook was added by a reload, so no other cluster manager has called it.
@@ -43,14 +47,14 @@ pub(super) struct Entry {
     wanted: Option<HookState>,
     /// The calls for `wanted` that have failed.
     #[serde(skip)]
-    pub(super) failures: usize,
+    pub failures: usize,
     #[serde(skip)]
     retry_at: Option<Timestamp>,
 }
 
 impl Entry {
     /// Returns the hooks that this node's files name, in the order of their calls.
-    pub(super) fn all_of(config: &Config) -> Vec<Entry> {
+    pub fn all_of(config: &Config) -> Vec<Entry> {
         let is_witness = config.resources.is_witness(&config.cluster.local);
         let mut entries = Vec::new();
         for group in config.resources.groups.iter().filter(|_| !is_witness) {
@@ -63,7 +67,8 @@ impl Entry {
         entries
     }
 
-    fn new(group: GroupId, name: String, hook: Hook, members: BTreeSet<ResourceId>) -> Entry {
+    /// Returns a hook that has never been called.
+    pub fn new(group: GroupId, name: String, hook: Hook, members: BTreeSet<ResourceId>) -> Entry {
         Entry {
             group,
             name,
@@ -81,7 +86,7 @@ impl Entry {
     }
 
     /// Returns the stored part of this entry, with another `told`.
-    pub(super) fn with_told(&self, told: LastCall) -> Entry {
+    pub fn with_told(&self, told: LastCall) -> Entry {
         Entry { told, is_added: false, wanted: None, failures: 0, retry_at: None, ..self.clone() }
     }
 
@@ -96,14 +101,25 @@ impl Entry {
     }
 
     /// Returns true if the hook may have done something that it has not been told to end.
-    pub(super) fn is_active(&self) -> bool {
+    pub fn is_active(&self) -> bool {
         !matches!(self.told, LastCall::Nothing | LastCall::State(HookState::Stop))
     }
 }
 
+/// An input of the [`Table`]. The calls that one change causes are made before the next change is applied.
+#[derive(Clone, Debug)]
+pub enum Change {
+    /// The configuration now has these hooks.
+    Configured(Vec<Entry>),
+    /// The state of a group has changed.
+    State(Notification),
+    /// None of these members of a former group is running.
+    Stopped(BTreeSet<ResourceId>),
+}
+
 /// All hooks in the order of their calls. The retired ones come first.
-#[derive(Debug, Default)]
-pub(super) struct Table {
+#[derive(Clone, Debug, Default)]
+pub struct Table {
     entries: Vec<Entry>,
     /// The state and priority of each group that has configured hooks, once the controller has reported them.
     states: BTreeMap<GroupId, (HookState, usize)>,
@@ -111,15 +127,25 @@ pub(super) struct Table {
 
 impl Table {
     /// Combines the entries that an earlier daemon has stored with the configured ones.
-    pub(super) fn new(stored: Vec<Entry>, configured: Vec<Entry>) -> Table {
+    pub fn new(stored: Vec<Entry>, configured: Vec<Entry>) -> Table {
         let mut table = Table { entries: stored, states: BTreeMap::new() };
         table.configure(configured);
         table.entries.iter_mut().for_each(|entry| entry.is_added = false);
         table
     }
 
+    /// Applies a change.
+    pub fn apply(&mut self, change: Change) {
+        match change {
+            Change::Configured(entries) => self.configure(entries),
+            Change::State(change) if change.is_adopted => self.adopt(&change),
+            Change::State(change) => self.set_state(&change),
+            Change::Stopped(members) => self.on_members_stopped(&members),
+        }
+    }
+
     /// Replaces the configured hooks. A new one will be told the state of its group, and a missing one is retired.
-    pub(super) fn configure(&mut self, mut configured: Vec<Entry>) {
+    fn configure(&mut self, mut configured: Vec<Entry>) {
         let groups: BTreeSet<&GroupId> = configured.iter().map(|entry| &entry.group).collect();
         self.states.retain(|group, _| groups.contains(group));
         for entry in &mut configured {
@@ -146,7 +172,7 @@ impl Table {
         self.entries.append(&mut configured);
     }
 
-    pub(super) fn set_state(&mut self, change: &Notification) {
+    fn set_state(&mut self, change: &Notification) {
         let mut entries = self.entries.iter_mut().filter(|it| !it.is_retired && it.group == change.group).peekable();
         if entries.peek().is_some() {
             self.states.insert(change.group.clone(), (change.state, change.priority));
@@ -158,14 +184,14 @@ impl Table {
     }
 
     /// Sets a state that another cluster manager has reported to the hooks already.
-    pub(super) fn adopt(&mut self, change: &Notification) {
+    fn adopt(&mut self, change: &Notification) {
         self.set_state(change);
         let entries = self.entries.iter_mut().filter(|it| it.group == change.group && !it.is_added);
         entries.filter(|it| it.told == LastCall::Nothing).for_each(|it| it.told = LastCall::State(change.state));
     }
 
     /// Makes the last call of these members' retired hooks due.
-    pub(super) fn on_members_stopped(&mut self, members: &BTreeSet<ResourceId>) {
+    fn on_members_stopped(&mut self, members: &BTreeSet<ResourceId>) {
         for entry in &mut self.entries {
             if entry.is_retired && entry.members == *members {
                 entry.want(Some(HookState::Stop));
@@ -178,13 +204,13 @@ impl Table {
     }
 
     /// Notes that a call is beginning, and returns its hook. `index` is from [`Table::next_call`].
-    pub(super) fn begin_call(&mut self, index: usize) -> Entry {
+    pub fn begin_call(&mut self, index: usize) -> Entry {
         self.entries[index].told = LastCall::Uncertain;
         self.entries[index].clone()
     }
 
     /// Notes the end of that call. Returns the pause before it is repeated, if it will be.
-    pub(super) fn end_call(&mut self, index: usize, has_succeeded: bool, now: Timestamp) -> Option<Duration> {
+    pub fn end_call(&mut self, index: usize, has_succeeded: bool, now: Timestamp) -> Option<Duration> {
         let entry = &mut self.entries[index];
         let pause = RETRY_PAUSES.get(entry.failures).copied().filter(|_| !has_succeeded);
         entry.retry_at = pause.map(|pause| now + pause);
@@ -201,46 +227,57 @@ impl Table {
         pause
     }
 
-    pub(super) fn entries(&self) -> &[Entry] {
+    /// Returns the hooks that a node must remember over a reboot, so that a removed one still gets its last call.
+    pub fn for_next_boot(&self) -> Vec<Entry> {
+        self.entries
+            .iter()
+            .filter(|entry| entry.is_active())
+            .map(|entry| entry.with_told(LastCall::Uncertain))
+            .collect()
+    }
+
+    /// Returns all hooks.
+    pub fn entries(&self) -> &[Entry] {
         &self.entries
     }
 
     /// Returns the members of each group whose retired hook is waiting for them to stop.
-    pub(super) fn retired_members(&self) -> impl Iterator<Item = &BTreeSet<ResourceId>> {
+    pub fn retired_members(&self) -> impl Iterator<Item = &BTreeSet<ResourceId>> {
         self.entries.iter().filter(|entry| entry.is_retired && entry.wanted.is_none()).map(|entry| &entry.members)
     }
 
     /// Returns the index of the first hook whose call is due, and the state to tell it.
-    pub(super) fn next_call(&self, now: Timestamp) -> Option<(usize, HookState)> {
+    pub fn next_call(&self, now: Timestamp) -> Option<(usize, HookState)> {
         self.entries.iter().enumerate().find_map(|(index, entry)| {
             let state = entry.wanted.filter(|state| entry.told != LastCall::State(*state))?;
             (entry.failures == 0 || entry.retry_at.is_some_and(|at| at <= now)).then_some((index, state))
         })
     }
 
-    pub(super) fn next_retry_at(&self) -> Option<Timestamp> {
+    /// Returns when the next failed call is repeated.
+    pub fn next_retry_at(&self) -> Option<Timestamp> {
         self.entries.iter().filter_map(|entry| entry.retry_at).min()
     }
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use super::*;
     use HookState::{Backup, Master};
 
     /// Returns a hook of a group whose only member has the group's id.
-    pub(in crate::hooks) fn entry(group: &str, name: &str, program: &str) -> Entry {
+    fn entry(group: &str, name: &str, program: &str) -> Entry {
         let hook = Hook { program: program.into(), args: Vec::new(), timeout: Duration::from_secs(20) };
         Entry::new(group.into(), name.into(), hook, [group.into()].into())
     }
 
-    pub(in crate::hooks) fn change(group: &str, state: HookState) -> Notification {
+    fn change(group: &str, state: HookState) -> Notification {
         let (name, hooks) = (group.into(), Vec::new());
         Notification { group: group.into(), name, hooks, state, priority: 100, is_adopted: false }
     }
 
     /// Makes the calls that are due at that second, and lists them.
-    pub(in crate::hooks) fn calls(table: &mut Table, second: u64, succeeds: bool) -> String {
+    fn calls(table: &mut Table, second: u64, succeeds: bool) -> String {
         let (now, mut calls) = (Timestamp::ZERO + Duration::from_secs(second), Vec::new());
         while let Some((index, state)) = table.next_call(now) {
             let entry = table.begin_call(index);

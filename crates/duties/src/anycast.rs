@@ -1,0 +1,143 @@
+//! Keeps the addresses of `everybody` lines on this node while its checks pass, with or without a quorum.
+//!
+//! Each address has a short kernel lifetime, so it disappears, and its route with it, if the daemon freezes or dies.
+
+use hearth_config::{Anycast, Config};
+use hearth_controller::AddressReport;
+use hearth_types::AddressSpec;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// The loopback interface of this node.
+pub trait Loopback {
+    /// Returns true if the interface has the address.
+    fn has(&self, address: &AddressSpec) -> bool;
+
+    /// Adds the address, or renews its lifetime.
+    ///
+    /// # Errors
+    /// The kernel's reason for refusing.
+    fn add(&mut self, address: &AddressSpec, lifetime: Duration) -> Result<(), String>;
+
+    /// Removes the address if it is there.
+    ///
+    /// # Errors
+    /// The kernel's reason for refusing.
+    fn withdraw(&mut self, address: &AddressSpec) -> Result<(), String>;
+}
+
+/// Returns the kernel lifetime of an anycast address or a probe port: deadtime, rounded up to whole seconds.
+pub fn lifetime(config: &Config) -> Duration {
+    Duration::from_secs(config.cluster.timing.deadtime.as_millis().div_ceil(1000).max(1) as u64)
+}
+
+/// The settings of one [`Line`]. A driver replaces the line when they change.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Settings {
+    /// The addresses and their checks.
+    pub line: Anycast,
+    lifetime: Duration,
+}
+
+impl Settings {
+    /// Returns the longest time between two calls of [`Line::apply`].
+    pub fn renewal_period(&self) -> Duration {
+        self.lifetime / 4
+    }
+}
+
+/// The actions that a driver must take after the configuration or the duties have changed.
+#[derive(Debug, Default)]
+pub struct Update {
+    /// The lines to run, by their first address. All others end.
+    pub lines: BTreeMap<IpAddr, Settings>,
+    /// The addresses to remove at once, because the daemon may exit next.
+    pub withdrawn: Vec<AddressSpec>,
+    /// The reports for the controller.
+    pub reports: Vec<AddressReport>,
+}
+
+/// Chooses the lines that this node serves.
+#[derive(Clone, Debug, Default)]
+pub struct Lines {
+    /// The addresses that may be on this node.
+    served: BTreeMap<IpAddr, AddressSpec>,
+    is_draining: bool,
+}
+
+impl Lines {
+    /// Follows the configuration, and [`hearth_controller::AddressDuties::is_draining`].
+    pub fn update(&mut self, config: &Config, is_draining: bool) -> Update {
+        let is_witness = config.resources.is_witness(&config.cluster.local);
+        let configured = if is_witness { &[][..] } else { &config.addressing.anycast };
+        let wanted = if is_draining { &[][..] } else { configured };
+        let settings =
+            |line: &Anycast| (line.addresses[0].ip, Settings { line: line.clone(), lifetime: lifetime(config) });
+
+        let served = wanted.iter().flat_map(|line| &line.addresses).map(|address| (address.ip, address.clone()));
+        let mut withdrawn = std::mem::replace(&mut self.served, served.collect());
+        withdrawn.retain(|ip, _| !self.served.contains_key(ip));
+
+        let begins_to_drain = !std::mem::replace(&mut self.is_draining, is_draining) && is_draining;
+        let drained = configured.iter().flat_map(|line| &line.addresses).filter(|_| begins_to_drain);
+        let report = |address: &AddressSpec| {
+            let reason = Some("it is in standby or shutting down".to_owned());
+            AddressReport::Anycast { ip: address.ip, reason, is_failure: false }
+        };
+        Update {
+            lines: wanted.iter().map(settings).collect(),
+            withdrawn: withdrawn.into_values().collect(),
+            reports: drained.map(report).collect(),
+        }
+    }
+}
+
+/// One `everybody` line, with the results of its checks.
+#[derive(Clone, Debug)]
+pub struct Line {
+    settings: Settings,
+    /// The result of each check; `None` until it has one.
+    results: Vec<Option<Result<(), String>>>,
+    /// The last report for each address: why it is withdrawn, if it is.
+    reported: BTreeMap<IpAddr, Option<String>>,
+}
+
+impl Line {
+    /// Returns a line whose checks have not run yet.
+    pub fn new(settings: Settings) -> Line {
+        Line { results: vec![None; settings.line.checks.len()], settings, reported: BTreeMap::new() }
+    }
+
+    /// Records the changed state of the check with this index.
+    pub fn on_check(&mut self, index: usize, result: Result<(), String>) {
+        let name = &self.settings.line.checks[index].attribute;
+        self.results[index] = Some(result.map_err(|reason| format!("{name} fails: {reason}")));
+    }
+
+    /// Adds, renews or withdraws the addresses. Returns what the controller has not been told yet.
+    pub fn apply(&mut self, loopback: &mut impl Loopback) -> Vec<AddressReport> {
+        let failure = self.results.iter().flatten().find_map(|result| result.clone().err());
+        let is_undecided = failure.is_none() && self.results.contains(&None);
+        let mut reports = Vec::new();
+        for address in &self.settings.line.addresses {
+            // A restarted or reloaded daemon keeps what is here until the checks have results, so the route does not flap.
+            if is_undecided && !loopback.has(address) {
+                continue;
+            }
+            let reason = match &failure {
+                None => loopback.add(address, self.settings.lifetime).err(),
+                Some(reason) => Some(loopback.withdraw(address).err().unwrap_or_else(|| reason.clone())),
+            };
+            if self.reported.insert(address.ip, reason.clone()) != Some(reason.clone()) {
+                reports.push(AddressReport::Anycast { ip: address.ip, is_failure: reason.is_some(), reason });
+            }
+        }
+        reports
+    }
+
+    /// Returns the settings that it was created with.
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+}

@@ -1,0 +1,318 @@
+//! The calls of the node that owns an address.
+
+use super::Call;
+use hearth_config::Provider;
+use hearth_controller::{AddressDuties, ProviderState};
+use hearth_types::address::Location;
+use hearth_types::{ResourceId, Timestamp};
+use std::time::Duration;
+
+/// The pause before the first query after a change. Each further pause is twice as long, or more if many addresses share the
+/// program.
+pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(250);
+/// The longest pause while an accepted request has not taken effect, for each address that shares the program.
+const WAITING_PAUSE_MAX: Duration = Duration::from_secs(5);
+/// The longest pause after errors while clients may not reach this node, for each address that shares the program.
+const ERROR_PAUSE_MAX: Duration = Duration::from_secs(15);
+/// An address is overdue after this many failed calls in a row, which take about 15 s, even if a request may take longer.
+const ERRORS_UNTIL_OVERDUE: u32 = 6;
+/// The requests of a node that must yield: one to take the address, and one to correct a request that landed late.
+const CONTESTED_MAX: u32 = 2;
+/// Earlier requests are forgotten when the address has stayed here for this many intervals.
+const QUIET_INTERVALS: u32 = 10;
+
+/// The parts of [`AddressDuties`] that concern one provider. A change of any of them causes a query.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct Situation {
+    must_yield: bool,
+    in_maintenance: bool,
+    /// A peer that returns may have requested the address while it was cut off.
+    live_peers: usize,
+}
+
+impl Situation {
+    pub(super) fn of(duties: &AddressDuties, id: &ResourceId) -> Situation {
+        let in_maintenance = duties.in_maintenance.contains(id);
+        Situation { must_yield: duties.must_yield, in_maintenance, live_peers: duties.live_peers }
+    }
+}
+
+/// Decides the owner's next call, and the pause before it.
+#[derive(Clone, Debug)]
+pub(super) struct Assignment {
+    provider: Provider,
+    /// The number of addresses that share the provider's rate limit, including this one.
+    sharers: u32,
+    situation: Situation,
+    state: ProviderState,
+    pause: Duration,
+    /// The failed calls in a row.
+    errors: u32,
+    /// When the provider accepted a request that has not taken effect yet.
+    requested_at: Option<Timestamp>,
+    /// The recently accepted requests.
+    requests: u32,
+    /// The times that this node has claimed the address against an unreachable peer.
+    contested: u32,
+    here_since: Option<Timestamp>,
+    /// Since when the address has been requested in vain, apart from maintenance.
+    waiting_since: Option<Timestamp>,
+}
+
+impl Assignment {
+    /// `is_new` is false for an address that an earlier daemon has added, and that presumably points here.
+    pub(super) fn new(provider: Provider, sharers: u32, is_new: bool) -> Assignment {
+        Assignment {
+            provider,
+            sharers,
+            situation: Situation::default(),
+            state: if is_new { ProviderState::Waiting(None) } else { ProviderState::Here },
+            pause: FIRST_PAUSE,
+            errors: 0,
+            requested_at: None,
+            requests: 0,
+            contested: u32::from(!is_new),
+            here_since: None,
+            waiting_since: None,
+        }
+    }
+
+    pub(super) fn situation(&self) -> Situation {
+        self.situation
+    }
+
+    pub(super) fn set_situation(&mut self, situation: Situation) {
+        (self.situation, self.pause) = (situation, FIRST_PAUSE);
+    }
+
+    /// Returns the state to report, in which a long wait is overdue.
+    pub(super) fn report(&mut self, now: Timestamp) -> ProviderState {
+        let (ProviderState::Waiting(error), false) = (&self.state, self.situation.in_maintenance) else {
+            self.waiting_since = None;
+            return self.state.clone();
+        };
+        let waited = now.since(*self.waiting_since.get_or_insert(now));
+        match waited >= self.provider.take_timeout || self.errors >= ERRORS_UNTIL_OVERDUE {
+            true => ProviderState::Overdue(error.clone()),
+            false => self.state.clone(),
+        }
+    }
+
+    pub(super) fn on_take(&mut self, result: Result<(), String>, now: Timestamp) -> (Call, Duration) {
+        if let Err(error) = result {
+            self.state = ProviderState::Waiting(Some(error));
+            return (Call::Where, self.back_off(ERROR_PAUSE_MAX * self.sharers));
+        }
+        (self.requested_at, self.requests, self.pause) = (Some(now), self.requests + 1, FIRST_PAUSE);
+        self.contested = if self.situation.must_yield { self.contested + 1 } else { 1 };
+        (self.state, self.errors) = (ProviderState::Waiting(None), 0);
+        (Call::Where, Duration::ZERO)
+    }
+
+    pub(super) fn on_where(&mut self, result: Result<Location, String>, now: Timestamp) -> (Call, Duration) {
+        match result {
+            Ok(Location::Here) => self.on_here(now),
+            Ok(location) => self.on_absent(location, now),
+            Err(error) => self.on_unknown(error, now),
+        }
+    }
+
+    fn on_here(&mut self, now: Timestamp) -> (Call, Duration) {
+        if self.here_since.is_none() {
+            self.pause = FIRST_PAUSE;
+        }
+        let is_quiet = now.since(*self.here_since.get_or_insert(now)) >= self.provider.interval * QUIET_INTERVALS;
+        self.requests = if is_quiet { 0 } else { self.requests };
+        self.contested = if is_quiet || !self.situation.must_yield { 1 } else { self.contested };
+        (self.state, self.errors, self.requested_at) = (ProviderState::Here, 0, None);
+        (Call::Where, self.next_pause(self.provider.interval))
+    }
+
+    fn on_absent(&mut self, location: Location, now: Timestamp) -> (Call, Duration) {
+        let has_moved_away = self.here_since.take().is_some();
+        if !matches!(self.state, ProviderState::Waiting(_)) || self.requested_at.is_some() {
+            (self.state, self.errors) = (ProviderState::Waiting(None), 0);
+        }
+        if self.situation.in_maintenance {
+            return (Call::Where, self.next_pause(self.provider.interval));
+        }
+        if self.is_pending(now) {
+            return (Call::Where, self.next_pause(WAITING_PAUSE_MAX * self.sharers));
+        }
+        if self.has_used_its_requests() && location == Location::Elsewhere {
+            self.state = ProviderState::Yielded;
+            return (Call::Where, self.next_pause(self.provider.interval));
+        }
+        // Whatever keeps moving the address away, the corrections must not use up the provider's rate limit.
+        let damping = FIRST_PAUSE * ((1 << self.requests.min(9)) / 4);
+        (Call::Take, if has_moved_away { damping.min(self.provider.interval) } else { Duration::ZERO })
+    }
+
+    fn on_unknown(&mut self, error: String, now: Timestamp) -> (Call, Duration) {
+        match self.state {
+            ProviderState::Waiting(_) => {
+                self.state = ProviderState::Waiting(Some(error));
+                let may_take = !self.is_pending(now) && !self.has_used_its_requests() && !self.situation.in_maintenance;
+                return (
+                    if may_take { Call::Take } else { Call::Where },
+                    self.back_off(ERROR_PAUSE_MAX * self.sharers),
+                );
+            }
+            // A single error is not worth an alert.
+            ProviderState::Here if self.errors > 0 => self.state = ProviderState::Unknown(error),
+            _ => {}
+        }
+        (Call::Where, self.back_off(self.provider.interval))
+    }
+
+    fn has_used_its_requests(&self) -> bool {
+        self.situation.must_yield && self.contested >= CONTESTED_MAX
+    }
+
+    /// Returns true while an accepted request may still take effect. It is repeated early, because an older request may have
+    /// overwritten it between two queries, unless this node has few requests to spend.
+    fn is_pending(&self, now: Timestamp) -> bool {
+        let timeout = self.provider.take_timeout;
+        let early = (timeout / 24 * (1 << self.requests.min(5))).min(timeout);
+        self.requested_at.is_some_and(|at| now.since(at) < if self.situation.must_yield { timeout } else { early })
+    }
+
+    fn next_pause(&mut self, longest: Duration) -> Duration {
+        let pause = self.pause.min(longest).min(self.provider.interval);
+        self.pause = pause * (2 + self.sharers / 8);
+        pause
+    }
+
+    fn back_off(&mut self, longest: Duration) -> Duration {
+        self.errors += 1;
+        (FIRST_PAUSE * (1 << self.errors.min(12))).min(longest).min(self.provider.interval)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use hearth_types::AddressSpec;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn provider() -> Provider {
+        let address =
+            AddressSpec { ip: [192, 0, 2, 1].into(), prefix: None, interface: None, label: None, broadcast: None };
+        let (word, program, args) = Default::default();
+        let (interval, where_timeout, take_timeout) = (SECOND * 60, SECOND * 20, SECOND * 60);
+        Provider { word, address, program, args, interval, where_timeout, take_timeout }
+    }
+
+    /// Runs nodes for an hour of virtual time. Each is given by whether it has just added the address and whether it must
+    /// yield. `answer` gets the time, the node and the call. Returns the final states.
+    fn simulate(
+        nodes: &[(bool, bool)],
+        mut answer: impl FnMut(Duration, usize, Call) -> Result<Location, String>,
+    ) -> Vec<ProviderState> {
+        let (provider, start) = (provider(), Timestamp::ZERO);
+        let node = |&(is_new, must_yield): &(bool, bool)| {
+            let situation = Situation { must_yield, ..Situation::default() };
+            let first = if is_new { Call::Take } else { Call::Where };
+            (Duration::ZERO, first, Assignment { situation, ..Assignment::new(provider.clone(), 1, is_new) })
+        };
+        let mut nodes: Vec<_> = nodes.iter().map(node).collect();
+        while let Some((index, (at, call, assignment))) =
+            nodes.iter_mut().enumerate().filter(|(_, it)| it.0 < SECOND * 3600).min_by_key(|(_, it)| it.0)
+        {
+            let (result, now) = (answer(*at, index, *call), start + *at);
+            let (next, pause) = match call {
+                Call::Where => assignment.on_where(result, now),
+                Call::Take => assignment.on_take(result.map(drop), now),
+            };
+            (*at, *call) = (*at + pause + SECOND / 10, next);
+        }
+        nodes.into_iter().map(|(.., assignment)| assignment.state).collect()
+    }
+
+    /// Harm: both sides of a split take the address from each other for as long as it lasts.
+    #[test]
+    fn in_a_split_the_address_changes_hands_at_most_four_times() {
+        for first_owner in [0, 1] {
+            let (mut holder, mut changes) = (first_owner, 0);
+            let states = simulate(&[(first_owner != 0, false), (first_owner != 1, true)], |_, node, call| {
+                if call == Call::Take && std::mem::replace(&mut holder, node) != node {
+                    changes += 1;
+                }
+                Ok(if holder == node { Location::Here } else { Location::Elsewhere })
+            });
+            assert_eq!(states, [ProviderState::Here, ProviderState::Yielded]);
+            assert!(changes <= 4, "{changes}");
+        }
+    }
+
+    /// Harm: the survivor of a pair mistakes a slow provider, or one late request of the dead node, for a live peer.
+    #[test]
+    fn a_slow_provider_and_a_late_request_are_no_reason_to_yield() {
+        let mut arrivals = vec![(SECOND * 70, Location::Elsewhere)];
+        let states = simulate(&[(true, true)], |at, _, call| {
+            arrivals.extend((call == Call::Take).then_some((at + SECOND * 50, Location::Here)));
+            let arrived = arrivals.iter().filter(|(due, _)| *due <= at).max_by_key(|(due, _)| *due);
+            Ok(arrived.map_or(Location::Elsewhere, |(_, location)| *location))
+        });
+        assert_eq!((states, arrivals.len()), (vec![ProviderState::Here], 3));
+    }
+
+    /// Calls the provider for one of `sharers` addresses during an hour. Returns the number of calls, and when it was overdue.
+    fn run_shared(sharers: u32, answer: impl Fn(Call) -> Result<Location, String>) -> (u32, Option<Duration>) {
+        let provider = Provider { interval: SECOND * 60 * sharers.div_ceil(5), ..provider() };
+        let (mut assignment, start) = (Assignment::new(provider.clone(), sharers, true), Timestamp::ZERO);
+        let (mut at, mut call, mut calls, mut overdue_at) = (Duration::ZERO, Call::Take, 0, None);
+        while at < SECOND * 3600 {
+            if matches!(assignment.report(start + at), ProviderState::Overdue(_)) {
+                overdue_at.get_or_insert(at);
+            }
+            let (next, pause) = match call {
+                Call::Where => assignment.on_where(answer(call), start + at),
+                Call::Take => assignment.on_take(answer(call).map(drop), start + at),
+            };
+            (at, call, calls) = (at + pause + SECOND / 10, next, calls + 1);
+        }
+        (calls, overdue_at)
+    }
+
+    fn read_only(call: Call) -> Result<Location, String> {
+        if call == Call::Take { Err("403".into()) } else { Ok(Location::Elsewhere) }
+    }
+
+    /// Harm: a group stays for ever on a node that its clients cannot reach.
+    #[test]
+    fn an_address_that_does_not_arrive_becomes_overdue() {
+        let overdue_after = |answer: fn(Call) -> _| run_shared(1, answer).1.map(|at| at.as_secs());
+        assert_eq!(overdue_after(|_| Ok(Location::Here)), None);
+        assert!(matches!(overdue_after(|_| Ok(Location::Elsewhere)), Some(60..70)));
+        assert!(matches!(overdue_after(read_only), Some(15..35)));
+    }
+
+    /// Harm: routine queries for many addresses use up the rate limit that a failover needs. A query costs three requests.
+    #[test]
+    fn many_addresses_stay_within_a_shared_rate_limit() {
+        for sharers in [1, 5, 20, 64] {
+            let requests = run_shared(sharers, |_| Ok(Location::Here)).0 * sharers * 3;
+            assert!(requests < 2400, "{sharers}: {requests}");
+        }
+    }
+
+    /// Harm: retries keep a rate limit exhausted. Hetzner Cloud allows 3,600 requests an hour.
+    #[test]
+    fn failures_cost_few_requests() {
+        let refused = || Err("429".to_owned());
+        for (is_new, most, state) in
+            [(true, 300, ProviderState::Waiting(Some("429".into()))), (false, 70, ProviderState::Unknown("429".into()))]
+        {
+            let mut calls = Vec::new();
+            let states = simulate(&[(is_new, false)], |_, _, call| {
+                calls.push(call);
+                refused()
+            });
+            assert_eq!(states, [state]);
+            assert!(calls.len() < most, "{}", calls.len());
+            assert_eq!(calls.contains(&Call::Take), is_new, "unknown must not cause a request");
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! The faults and commands that concern node checks, hooks, providers, moves, standby, adoption and `hearth apply`.
+
+use super::{NotAnAct, find, word};
+use crate::layout::Layout;
+
+/// The behaviour of a hook, or of a provider's program, on one node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ProgramMode {
+    /// The program works.
+    #[default]
+    Works,
+    /// A hook takes 400 ms. A provider moves the address 800 ms after the request.
+    Slow,
+    /// Every call fails.
+    Fails,
+    /// A provider answers queries, but refuses requests. A hook fails.
+    ReadOnly,
+}
+
+const MODES: [(&str, ProgramMode); 4] = [
+    ("works", ProgramMode::Works),
+    ("slow", ProgramMode::Slow),
+    ("fails", ProgramMode::Fails),
+    ("read-only", ProgramMode::ReadOnly),
+];
+
+/// The effect of [`super::Act::Feature`] on its node.
+#[derive(Clone, Debug, PartialEq)]
+pub enum FeatureAct {
+    /// The node check with this word passes (true) or fails from now on.
+    Check(String, bool),
+    /// Sets the behaviour of the provider's program.
+    Provider(ProgramMode),
+    /// Sets the behaviour of all hooks.
+    Hook(ProgramMode),
+    /// `hearth move` of this group to that node.
+    Move(String, usize),
+    /// `hearth node standby` (true) or `hearth node online` for that node.
+    NodeStandby(usize, bool),
+    /// `hearth stop --all`.
+    StopAll,
+    /// `hearth apply` with the files of this variant.
+    Apply(usize),
+    /// Powers the node on. Until its next boot, its daemons start with `--adopt`.
+    Adopt,
+    /// Another cluster manager has left this group running on the node.
+    Found(String),
+}
+
+impl FeatureAct {
+    /// Parses the words of an act without the second one, which names the node. Returns `None` if they are not such an act.
+    pub(super) fn parse(layout: &Layout, verb: &str, arguments: &[&str]) -> Result<Option<FeatureAct>, NotAnAct> {
+        let node = |name: &str| layout.node(name).ok_or_else(|| NotAnAct(format!("no machine `{name}`")));
+        let mode = |word: &str| {
+            find(&MODES, word).ok_or_else(|| NotAnAct(format!("`{word}` is none of: works, slow, fails, read-only")))
+        };
+        Ok(Some(match (verb, arguments) {
+            ("check", [name, state @ ("passes" | "fails")]) => {
+                FeatureAct::Check((*name).to_owned(), *state == "passes")
+            }
+            ("provider", [word]) => FeatureAct::Provider(mode(word)?),
+            ("hook", [word]) => FeatureAct::Hook(mode(word)?),
+            ("move", [group, to]) => FeatureAct::Move((*group).to_owned(), node(to)?),
+            ("node-standby", [target]) => FeatureAct::NodeStandby(node(target)?, true),
+            ("node-online", [target]) => FeatureAct::NodeStandby(node(target)?, false),
+            ("stop-all", []) => FeatureAct::StopAll,
+            ("apply", [number]) => {
+                let variant = number.parse().ok().filter(|variant| *variant < layout.variants.len());
+                FeatureAct::Apply(variant.ok_or_else(|| NotAnAct(format!("no files {number}")))?)
+            }
+            ("adopt", []) => FeatureAct::Adopt,
+            ("found", [group]) => FeatureAct::Found((*group).to_owned()),
+            _ => return Ok(None),
+        }))
+    }
+
+    pub(super) fn text(&self, layout: &Layout, node: usize) -> String {
+        let name = &layout.names[node];
+        match self {
+            FeatureAct::Check(check, true) => format!("check {name} {check} passes"),
+            FeatureAct::Check(check, false) => format!("check {name} {check} fails"),
+            FeatureAct::Provider(mode) => format!("provider {name} {}", word(&MODES, mode)),
+            FeatureAct::Hook(mode) => format!("hook {name} {}", word(&MODES, mode)),
+            FeatureAct::Move(group, to) => format!("move {name} {group} {}", layout.names[*to]),
+            FeatureAct::NodeStandby(target, true) => format!("node-standby {name} {}", layout.names[*target]),
+            FeatureAct::NodeStandby(target, false) => format!("node-online {name} {}", layout.names[*target]),
+            FeatureAct::StopAll => format!("stop-all {name}"),
+            FeatureAct::Apply(variant) => format!("apply {name} {variant}"),
+            FeatureAct::Adopt => format!("adopt {name}"),
+            FeatureAct::Found(group) => format!("found {name} {group}"),
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! Calls providers, and serves anycast addresses.
+
+use super::checks::CheckRunner;
+use crate::act::ProgramMode;
+use crate::check::Seen;
+use crate::layout::ms;
+use crate::queue::What;
+use crate::{Mutant, World};
+use hearth_controller::{AddressReport, Input, Output, ProviderState};
+use hearth_duties::anycast::{Line, Lines, Loopback};
+use hearth_duties::provider::{Call, Client, NewAddresses, wanted_clients};
+use hearth_types::address::Location;
+use hearth_types::{AddressSpec, ResourceId, Timestamp};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// The driver's tasks for addresses.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Worker {
+    new_addresses: NewAddresses,
+    /// The end of the latest gate tick, on the node's clock.
+    lease_end: Timestamp,
+    /// Each client, with the answer to its call in progress. A call takes until the next poll.
+    clients: BTreeMap<ResourceId, (Client, Option<Response>)>,
+    lines: Lines,
+    anycast: BTreeMap<IpAddr, AnycastTask>,
+}
+
+#[derive(Clone, Debug)]
+enum Response {
+    Where(Result<Location, String>),
+    Take(Result<(), String>),
+}
+
+#[derive(Clone, Debug)]
+struct AnycastTask {
+    line: Line,
+    checks: Vec<CheckRunner>,
+    renew_at: Timestamp,
+}
+
+/// The anycast addresses of one kernel, each with the end of its lifetime.
+struct SimulatedLoopback<'a> {
+    addresses: &'a mut BTreeMap<IpAddr, Timestamp>,
+    now: Timestamp,
+}
+
+impl Loopback for SimulatedLoopback<'_> {
+    fn has(&self, address: &AddressSpec) -> bool {
+        self.addresses.get(&address.ip).is_some_and(|expires| *expires > self.now)
+    }
+
+    fn add(&mut self, address: &AddressSpec, lifetime: Duration) -> Result<(), String> {
+        self.addresses.insert(address.ip, self.now + lifetime);
+        Ok(())
+    }
+
+    fn withdraw(&mut self, address: &AddressSpec) -> Result<(), String> {
+        self.addresses.remove(&address.ip);
+        Ok(())
+    }
+}
+
+impl Worker {
+    pub(super) fn on_output(&mut self, output: &Output) {
+        match output {
+            Output::StartOp(request) => self.new_addresses.on_operation(request),
+            Output::GateTick { decided_at, hold, .. } => self.lease_end = *decided_at + *hold,
+            _ => {}
+        }
+    }
+}
+
+impl World {
+    /// Starts and ends tasks after the duties or the files have changed.
+    pub(super) fn update_addresses(&mut self, node: usize) {
+        let (now, machine) = (self.site.now, &mut self.site.machines[node]);
+        let Some(config) = machine.controller.as_ref().map(|controller| controller.config()) else { return };
+        let (local, duties, worker) = (machine.local(now), &machine.driver.duties, &mut machine.driver.addresses);
+
+        let wanted = wanted_clients(config, duties);
+        worker.clients.retain(|id, (client, _)| wanted.get(id) == Some(client.settings()));
+        for (id, settings) in wanted {
+            let create =
+                |id: &ResourceId| (Client::new(id.clone(), settings, &worker.new_addresses, duties, local), None);
+            worker.clients.entry(id).or_insert_with_key(create);
+        }
+        worker.new_addresses.on_duties(duties);
+
+        let update = worker.lines.update(config, duties.is_draining && self.site.mutant != Some(Mutant::NeverDrains));
+        worker.anycast.retain(|ip, task| update.lines.get(ip) == Some(task.line.settings()));
+        for (ip, settings) in update.lines {
+            let checks = settings.line.checks.iter().map(|check| CheckRunner::new(check.schedule, now)).collect();
+            worker.anycast.entry(ip).or_insert(AnycastTask { line: Line::new(settings), checks, renew_at: now });
+        }
+        machine.kernel.anycast.retain(|ip, _| update.withdrawn.iter().all(|address| address.ip != *ip));
+        self.report(node, update.reports);
+    }
+
+    pub(super) fn serve_anycast(&mut self, node: usize) {
+        let (now, machine) = (self.site.now, &mut self.site.machines[node]);
+        let mut reports = Vec::new();
+        for task in machine.driver.addresses.anycast.values_mut() {
+            for (index, runner) in task.checks.iter_mut().enumerate() {
+                let name = &task.line.settings().line.checks[index].attribute;
+                if let Some(result) = runner.poll(name, &machine.programs, now) {
+                    task.line.on_check(index, result);
+                    task.renew_at = now;
+                }
+            }
+            if now >= task.renew_at {
+                task.renew_at = now + task.line.settings().renewal_period();
+                reports.extend(task.line.apply(&mut SimulatedLoopback { addresses: &mut machine.kernel.anycast, now }));
+            }
+        }
+        self.report(node, reports);
+    }
+
+    pub(super) fn call_providers(&mut self, node: usize) {
+        let machine = &mut self.site.machines[node];
+        let (local, duties) = (machine.local(self.site.now), &machine.driver.duties);
+        let worker = &mut machine.driver.addresses;
+        let has_lease = local < worker.lease_end;
+
+        let (mut reports, mut calls) = (Vec::new(), Vec::new());
+        for (id, (client, response)) in &mut worker.clients {
+            match response.take() {
+                Some(Response::Where(result)) => client.on_where(result, local),
+                Some(Response::Take(result)) => client.on_take(result, local),
+                None => {}
+            }
+            reports.extend(client.take_reports(local));
+            let ip = client.settings().provider.address.ip;
+            calls.extend(client.next_call(duties, has_lease, local).map(|call| (id.clone(), ip, call)));
+        }
+        for (id, ip, call) in calls {
+            let response = self.answer_as_provider(node, &id, ip, call);
+            self.site.machines[node].driver.addresses.clients.entry(id).and_modify(|it| it.1 = Some(response));
+        }
+        self.report(node, reports);
+    }
+
+    /// Returns the provider's response. A node reaches the provider over its first network.
+    fn answer_as_provider(&mut self, node: usize, id: &ResourceId, ip: IpAddr, call: Call) -> Response {
+        if call == Call::Where && self.site.mutant == Some(Mutant::StandbyRequestsAddress) {
+            self.answer_as_provider(node, id, ip, Call::Take);
+        }
+
+        let machine = &self.site.machines[node];
+        let mode = if machine.carrier[0] { machine.programs.provider } else { ProgramMode::Fails };
+        let assumes = self.site.mutant == Some(Mutant::NeverRequestsAddress);
+        match (call, mode) {
+            (Call::Where, ProgramMode::Fails) => Response::Where(Err("503".into())),
+            (Call::Where, _) => Response::Where(Ok(match self.site.assigned.get(&ip) {
+                holder if holder == Some(&node) || assumes => Location::Here,
+                Some(_) => Location::Elsewhere,
+                None => Location::Nowhere,
+            })),
+            (Call::Take, ProgramMode::Fails | ProgramMode::ReadOnly) => Response::Take(Err("403".into())),
+            (Call::Take, _) if assumes => Response::Take(Ok(())),
+            (Call::Take, _) => {
+                self.tell(format!("{} requests {ip} from the provider", self.site.name(node)));
+                self.see(&Seen::AddressRequested { node, resource: id });
+                self.push(if mode == ProgramMode::Slow { ms(800) } else { ms(10) }, What::AddressArrives { ip, node });
+                Response::Take(Ok(()))
+            }
+        }
+    }
+
+    fn report(&mut self, node: usize, reports: Vec<AddressReport>) {
+        for report in reports {
+            let is_overdue = matches!(report, AddressReport::Provider { state: ProviderState::Overdue(_), .. });
+            let is_hidden = is_overdue && self.site.mutant == Some(Mutant::HidesOverdue);
+            if !is_hidden && !self.site.machines[node].halted {
+                self.feed(node, Input::Address(report));
+            }
+        }
+    }
+}

@@ -1,0 +1,48 @@
+//! Runs the checks of `needs::` and `prefers::`.
+
+use super::Programs;
+use crate::{Mutant, World};
+use hearth_controller::Input;
+use hearth_types::Timestamp;
+use hearth_types::resource::check::{Hysteresis, Schedule};
+
+/// One check that a driver repeats.
+#[derive(Clone, Debug)]
+pub(super) struct CheckRunner {
+    pub(super) schedule: Schedule,
+    state: Hysteresis,
+    due_at: Timestamp,
+}
+
+impl CheckRunner {
+    pub(super) fn new(schedule: Schedule, now: Timestamp) -> CheckRunner {
+        CheckRunner { schedule, state: Hysteresis::new(schedule), due_at: now }
+    }
+
+    /// Runs the check if that is due, and returns its result if that changes the state.
+    pub(super) fn poll(&mut self, name: &str, programs: &Programs, now: Timestamp) -> Option<Result<(), String>> {
+        if now < self.due_at {
+            return None;
+        }
+        self.due_at = now + self.schedule.interval;
+        let passes = !programs.failing_checks.contains_key(name);
+        self.state.record(passes, false).then(|| if passes { Ok(()) } else { Err("it exited with 1".to_owned()) })
+    }
+}
+
+impl World {
+    pub(super) fn run_checks(&mut self, node: usize) {
+        let (now, machine) = (self.site.now, &mut self.site.machines[node]);
+        let poll = |(name, runner): (&String, &mut CheckRunner)| {
+            runner.poll(name, &machine.programs, now).map(|result| (name.clone(), result))
+        };
+        for (name, result) in machine.driver.checks.iter_mut().filter_map(poll).collect::<Vec<_>>() {
+            let is_hidden = match self.site.mutant {
+                Some(Mutant::IgnoresNeeds) => name.starts_with("needs::"),
+                Some(Mutant::IgnoresPrefers) => name.starts_with("prefers::"),
+                _ => false,
+            };
+            self.feed(node, Input::CheckResult { name, result: if is_hidden { Ok(()) } else { result } });
+        }
+    }
+}

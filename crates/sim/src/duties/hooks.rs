@@ -1,0 +1,94 @@
+//! Calls the programs of `notify::`, one at a time.
+
+use crate::act::ProgramMode;
+use crate::layout::ms;
+use crate::{Mutant, World};
+use hearth_controller::{HookState, Input, Output};
+use hearth_duties::hooks::{Change, Entry, Table};
+use hearth_types::Timestamp;
+use std::collections::VecDeque;
+
+/// The task that calls the hooks.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Worker {
+    table: Table,
+    changes: VecDeque<Change>,
+    /// The call in progress: the index of its hook, whether it will succeed, and when it ends.
+    call: Option<(usize, bool, Timestamp)>,
+}
+
+impl Worker {
+    pub(super) fn push(&mut self, change: Change) {
+        self.changes.push_back(change);
+    }
+
+    pub(super) fn on_output(&mut self, output: &Output, mutant: Option<Mutant>) {
+        match output {
+            Output::Notify(it) if it.state == HookState::Backup && mutant == Some(Mutant::SkipsBackupHooks) => {}
+            Output::Notify(notification) => self.push(Change::State((**notification).clone())),
+            Output::MembersStopped(members) => self.push(Change::Stopped(members.clone())),
+            _ => {}
+        }
+    }
+}
+
+impl World {
+    /// Continues where the previous daemon has ended.
+    pub(super) fn open_hooks(&mut self, node: usize) {
+        let machine = &mut self.site.machines[node];
+        let stored = machine.programs.hooks_in_run.clone().unwrap_or_else(|| machine.programs.hooks_on_disk.clone());
+        machine.driver.hooks.table = Table::new(stored, Entry::all_of(&machine.config));
+        // This lets the first poll report the retired hooks.
+        machine.driver.hooks.push(Change::Configured(Entry::all_of(&machine.config)));
+    }
+
+    pub(super) fn call_hooks(&mut self, node: usize) {
+        while self.advance_hooks(node, false) {}
+    }
+
+    /// Makes the last calls of a daemon that is exiting.
+    pub(super) fn finish_hooks(&mut self, node: usize) {
+        while self.advance_hooks(node, true) {}
+    }
+
+    /// Ends a call, begins one, or applies a change. Returns false if nothing is due.
+    fn advance_hooks(&mut self, node: usize, is_exiting: bool) -> bool {
+        let (now, machine) = (self.site.now, &mut self.site.machines[node]);
+        let (local, worker, programs) = (machine.local(now), &mut machine.driver.hooks, &mut machine.programs);
+        let mut inputs = Vec::new();
+        if let Some((index, succeeds, ends_at)) = worker.call {
+            if now < ends_at && !is_exiting {
+                return false;
+            }
+            let program = worker.table.entries()[index].hook.program.clone();
+            worker.table.end_call(index, succeeds, local);
+            worker.call = None;
+            inputs.extend((!succeeds).then(|| Input::HookFailed { text: format!("{program} failed."), program }));
+        } else if let Some((index, state)) = worker.table.next_call(local) {
+            let entry = worker.table.begin_call(index);
+            let succeeds = matches!(programs.hook, ProgramMode::Works | ProgramMode::Slow);
+            let duration = if programs.hook == ProgramMode::Slow { ms(400) } else { ms(5) };
+            worker.call = Some((index, succeeds, now + duration));
+            let text = format!(
+                "{} calls {} {} {}",
+                machine.config.cluster.local,
+                entry.hook.program,
+                entry.name,
+                state.as_str()
+            );
+            self.site.story.push((now, text));
+            programs.hook_states.insert((entry.hook.program, entry.name), succeeds.then_some(state));
+        } else if let Some(change) = worker.changes.pop_front() {
+            let is_reload = matches!(change, Change::Configured(_));
+            worker.table.apply(change);
+            inputs.extend(worker.table.retired_members().filter(|_| is_reload).cloned().map(Input::WatchMembers));
+        } else {
+            return false;
+        }
+
+        programs.hooks_in_run = Some(worker.table.entries().iter().map(|it| it.with_told(it.told)).collect());
+        programs.hooks_on_disk = worker.table.for_next_boot();
+        inputs.into_iter().filter(|_| !is_exiting).for_each(|input| self.feed(node, input));
+        true
+    }
+}

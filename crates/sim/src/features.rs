@@ -1,0 +1,61 @@
+//! Carries out a [`FeatureAct`].
+
+use crate::act::{FeatureAct, ProgramMode};
+use crate::kernel::Active;
+use crate::{Mutant, World};
+use hearth_control::Request;
+
+impl World {
+    pub(crate) fn act_on_feature(&mut self, node: usize, act: &FeatureAct) {
+        let (now, mutant) = (self.site.now, self.site.mutant);
+        let programs = &mut self.site.machines[node].programs;
+        match act {
+            FeatureAct::Check(name, true) => _ = programs.failing_checks.remove(name),
+            FeatureAct::Check(name, false) => _ = programs.failing_checks.entry(name.clone()).or_insert(now),
+            FeatureAct::Provider(mode) => {
+                programs.provider = *mode;
+                programs.provider_has_failed |= *mode != ProgramMode::Works;
+            }
+            FeatureAct::Hook(mode) => programs.hook = *mode,
+            FeatureAct::Move(group, to) => {
+                let to = Some(self.site.name(*to).to_owned());
+                self.request(node, Request::Move { name: Some(group.clone()), from: None, to, wait: true });
+            }
+            FeatureAct::NodeStandby(target, on) => {
+                let target = Some(self.site.name(*target).to_owned());
+                self.request(node, Request::NodeStandby { node: target, on: *on, force: false, wait: true });
+            }
+            FeatureAct::StopAll => _ = self.request(node, Request::StopAll),
+            FeatureAct::Apply(variant) => self.apply(node, *variant),
+            FeatureAct::Adopt => {
+                self.power_on(node);
+                self.site.machines[node].adopts = mutant != Some(Mutant::IgnoresAdoption);
+            }
+            FeatureAct::Found(group) => self.leave_running(node, group),
+        }
+    }
+
+    fn leave_running(&mut self, node: usize, group: &str) {
+        let machine = &mut self.site.machines[node];
+        let Some(group) = machine.config.resources.group(&group.into()).filter(|_| machine.powered) else { return };
+        for spec in &group.resources {
+            machine.kernel.running.insert(spec.id.clone(), Active { spec: spec.clone(), expires: None });
+            if let Some(provider) = machine.config.addressing.providers.get(&spec.id) {
+                self.site.assigned.insert(provider.address.ip, node);
+            }
+        }
+    }
+}
+
+impl Mutant {
+    /// Returns the command as a daemon with this defect understands it.
+    pub(crate) fn misread(self, mut request: Request) -> Request {
+        match (self, &mut request) {
+            (Mutant::MovesNothing, Request::Move { .. }) => return Request::Drill { text: "nothing moves".into() },
+            (Mutant::IgnoresStandby, Request::NodeStandby { on, .. }) => *on = false,
+            (Mutant::StopsOneNode, Request::StopAll) => return Request::Stop,
+            _ => {}
+        }
+        request
+    }
+}

@@ -1,0 +1,102 @@
+//! `hearth apply`: the command stores and commits a version of the files, and each driver installs it.
+
+use crate::layout::ms;
+use crate::queue::What;
+use crate::{Mutant, World};
+use hearth_control::{Reply, Request};
+use hearth_controller::{Input, Precedence};
+use hearth_types::{ConfigVersion, VersionKind};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The first and the longest pause after a failed installation, as in the daemon.
+const RETRY: (Duration, Duration) = (ms(250), ms(30_000));
+
+/// The directory `versions` of one node.
+#[derive(Clone, Debug, Default)]
+pub struct VersionStore {
+    stored: BTreeSet<u64>,
+    installed: Option<u64>,
+}
+
+/// A version that a driver is trying to install.
+#[derive(Clone, Debug)]
+pub struct Installation {
+    version: ConfigVersion,
+    base: u64,
+    /// The pause after the next failed attempt.
+    pub pause: Duration,
+}
+
+impl World {
+    /// Runs `hearth apply` on a node. The command ends without a change if the daemon refuses it or does not respond.
+    pub(crate) fn apply(&mut self, node: usize, variant: usize) {
+        let token = self.request(node, Request::History { for_change: true });
+        let Some(Reply::History { history }) = self.site.machines[node].replies.get(&token).cloned() else {
+            return self.tell("apply is refused");
+        };
+        let online: Vec<usize> = history.online.iter().filter_map(|name| self.site.layout.node(name)).collect();
+        if !online.iter().all(|other| self.can_call(node, *other)) {
+            return self.tell("apply cannot reach every online node");
+        }
+
+        let id = self.next_key();
+        self.site.versions.insert(id, variant);
+        for other in online {
+            self.site.machines[other].versions.stored.insert(id);
+        }
+        let version = ConfigVersion {
+            number: history.versions.last().map_or(1, |latest| latest.number + 1),
+            id,
+            kind: VersionKind::Applied,
+            by: "root".into(),
+            node: self.site.layout.names[node].clone(),
+            wall_ms: 0,
+            comment: format!("files {variant}"),
+        };
+        self.request(node, Request::CommitVersion { version });
+    }
+
+    /// Handles [`hearth_controller::Output::InstallVersion`].
+    pub(crate) fn begin_installation(&mut self, node: usize, version: ConfigVersion, base: u64) {
+        if self.site.mutant == Some(Mutant::SkipsInstallation) && node == 1 {
+            return;
+        }
+        let machine = &mut self.site.machines[node];
+        machine.installation = Some(Installation { version, base, pause: RETRY.0 });
+        let (delay, run) = (machine.rng.span(ms(2), ms(80)), machine.run);
+        self.push(delay, What::Install { node, run });
+    }
+
+    pub(crate) fn attempt_installation(&mut self, node: usize, run: u64) {
+        let machine = &self.site.machines[node];
+        let Some(Installation { version, base, pause }) = machine.installation.clone().filter(|_| machine.run == run)
+        else {
+            return;
+        };
+        if !machine.stands() {
+            return self.push(ms(50), What::Install { node, run });
+        }
+        let has_files = |other: usize| self.site.machines[other].versions.stored.contains(&version.id);
+        if !self.site.nodes().any(|other| has_files(other) && self.can_call(node, other)) {
+            self.site.machines[node].installation.iter_mut().for_each(|it| it.pause = RETRY.1.min(pause * 2));
+            self.push(pause, What::Install { node, run });
+            let reason = "no node that has its files is online".to_owned();
+            return self.feed(node, Input::NotInstalled { number: version.number, reason });
+        }
+
+        let machine = &mut self.site.machines[node];
+        machine.installation = None;
+        machine.versions.stored.insert(version.id);
+        if machine.versions.installed.replace(version.id) != Some(version.id) {
+            let variant = self.site.versions[&version.id];
+            self.tell(format!("{} installs files {variant}", self.site.name(node)));
+            self.load(node, variant, Precedence::Over(base));
+        }
+    }
+
+    /// Returns true if the driver of `node` gets a response from that of `other`.
+    fn can_call(&self, node: usize, other: usize) -> bool {
+        self.site.machines[other].awake() && (node == other || self.site.together(node, other))
+    }
+}

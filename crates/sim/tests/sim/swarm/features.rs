@@ -1,0 +1,79 @@
+//! Each optional feature has a deliberate bug, which both generators must catch.
+
+use crate::hunt::in_parallel;
+use hearth_sim::swarm::{draw_sparse, judge};
+use hearth_sim::{Mutant, crm};
+
+/// The number of seeds in which a bug must be caught.
+const WITHIN: u64 = 400;
+
+/// A bug, a part of the violation that it must cause, and the first seed to try. Earlier seeds show nothing.
+type Case = (Mutant, &'static str, u64);
+
+const FAULT_CASES: [Case; 16] = [
+    (Mutant::IgnoresNeeds, "obligations: needs:", 2),
+    (Mutant::IgnoresPrefers, "obligations: prefers:", 53),
+    (Mutant::SkipsBackupHooks, "obligations: hooks:", 2),
+    (Mutant::NeverRequestsAddress, "obligations: provider:", 4),
+    (Mutant::StandbyRequestsAddress, "premature: provider:", 4),
+    (Mutant::HidesOverdue, "obligations: overdue:", 29),
+    (Mutant::NeverDrains, "obligations: anycast:", 12),
+    (Mutant::ForgetsStateless, "never nowhere:", 309),
+    (Mutant::MakesAllStateless, "one owner:", 4),
+    (Mutant::HidesPingLoss, "obligations: ping:", 182),
+    (Mutant::MovesNothing, "commands: move:", 50),
+    (Mutant::IgnoresStandby, "commands: standby:", 6),
+    (Mutant::IgnoresAdoption, "adoption:", 4),
+    (Mutant::StopsOneNode, "commands: stop --all:", 13),
+    (Mutant::SkipsInstallation, "obligations: apply:", 29),
+    (Mutant::TicksTooLong, "invariant:", 0),
+];
+
+const CRM_CASES: [Case; 15] = [
+    (Mutant::IgnoresNeeds, "obligations: needs:", 2),
+    (Mutant::IgnoresPrefers, "obligations: prefers:", 53),
+    (Mutant::SkipsBackupHooks, "obligations: hooks:", 2),
+    (Mutant::NeverRequestsAddress, "obligations: provider:", 4),
+    (Mutant::StandbyRequestsAddress, "premature: provider:", 4),
+    (Mutant::HidesOverdue, "obligations: overdue:", 12),
+    (Mutant::NeverDrains, "obligations: anycast:", 4),
+    (Mutant::MakesAllStateless, "RunsTwice", 99),
+    (Mutant::HidesPingLoss, "obligations: ping:", 12),
+    (Mutant::MovesNothing, "commands: move:", 45),
+    (Mutant::IgnoresStandby, "Misplaced", 0),
+    (Mutant::IgnoresAdoption, "NeedlessStop", 4),
+    (Mutant::StopsOneNode, "outside of a cluster", 17),
+    (Mutant::SkipsInstallation, "obligations: apply:", 16),
+    (Mutant::TicksTooLong, "invariant:", 2),
+];
+
+/// Requires, for each case, a seed that has the violation with the bug and has none without it.
+fn require_caught(cases: &[Case], violations: impl Fn(u64, Option<Mutant>) -> Vec<String> + Sync) {
+    let mut missed = Vec::new();
+    for &(mutant, expected, first) in cases {
+        let catches = |seed| {
+            let found = violations(seed, Some(mutant)).into_iter().find(|text| text.contains(expected));
+            found.filter(|_| violations(seed, None).is_empty())
+        };
+        match in_parallel(first..first + WITHIN, catches, 1).pop_first() {
+            Some((seed, text)) => println!("{mutant:?} is caught by seed {seed}: {text}"),
+            None => missed.push(mutant),
+        }
+    }
+    assert!(missed.is_empty(), "not caught: {missed:?}");
+}
+
+#[test]
+fn random_faults_catch_a_bug_in_every_feature() {
+    require_caught(&FAULT_CASES, |seed, mutant| {
+        let complaints = judge(&draw_sparse(seed, None), mutant).complaints;
+        complaints.iter().map(|it| format!("{}: {}", it.checker, it.text)).collect()
+    });
+}
+
+#[test]
+fn random_crm_configurations_catch_a_bug_in_every_feature() {
+    require_caught(&CRM_CASES, |seed, mutant| {
+        crm::play(&crm::draw(seed, None), mutant).failures().map(ToString::to_string).collect()
+    });
+}

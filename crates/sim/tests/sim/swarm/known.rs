@@ -1,0 +1,62 @@
+//! Seeds that show faults which are not fixed yet. The other tests skip them.
+//!
+//! These tests fail when a listed seed passes, so the list can only shrink.
+
+use crate::swarm::found::with_story;
+use hearth_sim::crm;
+use hearth_sim::swarm::{draw, judge};
+
+const EARLY_START: &str = "a dependent starts before its predecessor's state is reported, and is then stopped again";
+
+/// Seeds of `crm::draw`, each with the fault that it shows.
+const CRM_FAILURES: [(u64, &str); 14] = [
+    (124, "when maintenance ends, the stops of an optional order begin together"),
+    (150, EARLY_START),
+    (179, "the dependent of an unmanaged clone stops when the predecessor of that clone restarts"),
+    (195, "an optional order of stops is not kept while the nodes shut down one after the other"),
+    (205, "two adopted primaries are demoted, and before their dependent has stopped"),
+    (217, "a primary is demoted when its colocated dependent becomes unmanaged"),
+    (230, "a clone stops although its predecessor keeps running because of a node in maintenance"),
+    (238, EARLY_START),
+    (260, EARLY_START),
+    (262, "a group does not start after an interleaved clone that can run on only one node"),
+    (263, EARLY_START),
+    (318, EARLY_START),
+    (322, EARLY_START),
+    (338, "when a clone is managed again, its dependent starts before the promotion, and is restarted"),
+];
+
+/// Returns true if a seed of `crm::draw` is known to fail.
+pub fn is_known_crm_failure(seed: u64) -> bool {
+    CRM_FAILURES.iter().any(|(listed, _)| *listed == seed)
+}
+
+#[test]
+fn every_listed_seed_still_fails() {
+    let passes = |seed| crm::play(&crm::draw(seed, None), None).failures().next().is_none();
+    let passing: Vec<_> = CRM_FAILURES.iter().filter(|(seed, _)| passes(*seed)).collect();
+    assert!(passing.is_empty(), "remove these from CRM_FAILURES: {passing:#?}");
+}
+
+/// A node stops a resource that it has found, while a later member of the group is still being probed.
+#[test]
+fn found_resources_are_still_stopped_out_of_order() {
+    let story = "adopt b
+         found b 10.0.0.50
+         start a
+         run 5994us
+         start b
+         run 13730us
+         kill b
+         start b
+         run 1578496us";
+    let complaints = judge(&with_story(draw(1361, None), story), None).complaints;
+    assert!(complaints.iter().any(|it| it.checker == "order"), "{complaints:?}");
+}
+
+/// When this fails, turn `Blame::known_gap` in `check/commands.rs` into a complaint.
+#[test]
+fn a_standby_is_still_lost_when_diverged_states_meet() {
+    let gaps = judge(&draw(1136, None), None).known_gaps;
+    assert!(gaps.iter().any(|gap| gap.text.starts_with("standby:")), "{gaps:?}");
+}
