@@ -51,11 +51,16 @@ fn full_split_without_tiebreaker_and_heal() {
     let Some(stopped) = one else { bench.fail("both still answer after the heal") };
     let end = bench.watch(ms(1500));
     let split = bench.sample(from, end);
-    let (winner, loser) = if bench.observer.answering() == ["a"] { ("a", "b") } else { ("b", "a") };
-    // What the winner runs is not touched: each question to it was answered, as the observer's runs show.
-    let runs: Vec<_> =
-        split.owners.runs.iter().filter(|run| run.machine == winner && run.to > back && run.from < end).collect();
-    if runs.len() != 1 || runs[0].from > back || runs[0].to < end - ms(20) {
+    let last = split.owners.runs.iter().max_by_key(|run| run.to);
+    let (winner, loser) = if last.is_some_and(|run| run.machine == "a") { ("a", "b") } else { ("b", "a") };
+    // The winner has answered every query. The observer may be late, so wait for an answer from after the end.
+    let runs_past_end = || {
+        let mut runs = bench.observer.owners(from, now()).runs;
+        runs.retain(|run| run.machine == winner && run.to > back && run.from < end);
+        runs.iter().any(|run| run.to >= end).then_some(runs)
+    };
+    let runs = wait_until(PATIENCE, Duration::from_millis(5), runs_past_end).unwrap_or_default();
+    if runs.len() != 1 || runs[0].from > back {
         bench.fail(&format!("the winner {winner} did not answer all the time after the heal: {runs:?}"));
     }
     let reported = reported_ms(&bench, loser);
