@@ -33,7 +33,7 @@ const BANNED: &[(&str, &str)] = &[
     ("bincode", "breaks when a field is added (docs/design.md)"),
 ];
 
-/// What is built for the product, and for the model in tests/search/model, which is a workspace of its own.
+/// Covers the dependencies of the product, and of the separate workspace in tests/search/model.
 const MANIFESTS: &[(&str, usize)] = &[("Cargo.toml", 20), ("tests/search/model/Cargo.toml", 10)];
 
 fn metadata(manifest: &str) -> Value {

@@ -5,7 +5,7 @@
 //! `replay`; `setup` and `migrate` work on other nodes over ssh. Called as `cl_status`, `hb_standby`, `hb_takeover` or
 //! `crm_mon`, it behaves like that program.
 //!
-//! It reads its arguments, `HEARTH_SOCKET`, `NO_COLOR` and `TZ`. It prints text or JSON on stdout and errors on stderr,
+//! The tool reads its arguments, `HEARTH_SOCKET`, `NO_COLOR` and `TZ`. It prints text or JSON on stdout and errors on stderr,
 //! and exits with a code from docs/cli.md. Every error names a remedy. A closed pipe is not an error. Control
 //! characters from scripts and peers never reach the terminal.
 #![forbid(unsafe_code)]
@@ -70,7 +70,7 @@ use std::process::ExitCode;
 use std::sync::OnceLock;
 use trouble::{Exit, Trouble};
 
-/// What systemd calls at boot, with three folders for its own files.
+/// The generator that systemd calls at boot, with three directories for its output.
 fn generator(folders: &[String]) -> ExitCode {
     let Some(folder) = folders.first() else { return ExitCode::from(3) };
     match hearth_runtime::files::hold_back(Path::new("/etc/ha.d"), Path::new(folder)) {

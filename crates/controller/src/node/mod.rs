@@ -145,7 +145,7 @@ impl Node {
         self.cluster.wake(now);
     }
 
-    /// Stops the executor from starting anything before it handles the first input after a pause. The peer may have taken over.
+    /// Withdraws the right to start before the executor handles the first input after a pause, because the peer may have taken over.
     fn withdraw_start_right(&mut self, now: Timestamp) {
         let Some(previous) = self.resources.told_rights().filter(|rights| rights.start) else { return };
         if !self.epoch.rights(&self.cluster, &self.lease, now).start {

@@ -1,4 +1,4 @@
-//! What a daemon stored is opened by every later one: a small sample of each form lies in tests/cargo/stored, as it was written.
+//! Every release must open the files of earlier ones. tests/cargo/stored has an unchanged sample of each format.
 
 use hearth_controller::{Controller, Start};
 use hearth_recording::{Begin, Item, Reader};

@@ -54,7 +54,7 @@ fn require_clean(seeds: Range<u64>, draw: fn(u64, Option<usize>) -> Run) {
     }
 }
 
-/// Writes what each daemon was told where `hearth replay` and tests/cargo/regressions can take it; says where.
+/// Saves each daemon's recording for `hearth replay` and tests/cargo/regressions, and returns the directory.
 fn keep(seed: u64, small: &Run) -> String {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR"));
     let folder = target.join(format!("seed-{seed}"));
