@@ -234,9 +234,9 @@ impl Lease {
         self.isolated
     }
 
+    /// Returns the end of the lease or the next tick of the gate. A suspended node does not tick, so its tick is in the past.
     pub(crate) fn next_deadline(&self, now: Timestamp) -> Option<Timestamp> {
-        let next = self.right_ends_at().map_or(self.next_tick_at, |end| end.min(self.next_tick_at));
-        Some(next).filter(|at| *at > now)
+        self.right_ends_at().into_iter().chain([self.next_tick_at]).filter(|at| *at > now).min()
     }
 
     /// When the right to keep ends, if nothing renews it.
