@@ -1,6 +1,7 @@
 //! What the DC does: keeps the record true to what is known of the nodes, and proposes the plan.
 
 mod adoption;
+mod configuration;
 pub(crate) mod decided;
 pub(crate) mod failure_expiry;
 pub(crate) mod flap_damping;
@@ -53,6 +54,9 @@ pub(crate) struct Dc {
     /// What is still to be planned.
     #[serde(default)]
     plans: Plans,
+    /// The digest of the configured resources, and the index at which this DC saw it change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    configured: Option<(u64, Index)>,
 }
 
 /// Read access for the other parts.
@@ -84,39 +88,6 @@ fn may_come_back(cluster: &Cluster, claimed: &Heartbeat) -> bool {
 fn without_disk(cluster: &Cluster) -> BTreeSet<NodeName> {
     let names = cluster.config().cluster.nodes.iter();
     names.filter(|name| cluster.says_it_cannot_write(name)).cloned().collect()
-}
-
-/// The files are taken over when the record has none yet, or when all nodes state the same newer ones (R-JOIN-4).
-pub(crate) fn propose_configuration(cluster: &mut Cluster, fx: &mut Effects, now: Timestamp) {
-    let Some(record) = cluster.record_with_pending() else { return };
-    let empty = record.node_order.is_empty();
-    let differs = record.digest != cluster.digest().1 || cluster.names_others(record);
-    if !empty && !differs {
-        return;
-    }
-    // They founded by the same ha.cf: if one has changed since, this list may not be theirs.
-    let has_other_files = |voter| cluster.voter_heartbeat(voter).is_some_and(|it| it.digest.0 != cluster.digest().0);
-    if empty && record.voters.iter().any(has_other_files) {
-        return;
-    }
-    let others = cluster.members().peers().filter(|(_, peer)| peer.is_alive());
-    let claimed: Vec<(u64, u64)> =
-        others.filter_map(|(_, peer)| peer.last_heartbeat.as_ref()).map(|claimed| claimed.digest).collect();
-    let all_here = claimed.len() + 1 == cluster.config().cluster.nodes.len();
-    let agree = claimed.iter().all(|digest| *digest == cluster.digest());
-    if empty || (agree && all_here) {
-        let entry = cluster.whole_configuration();
-        // A machine that still votes, or may run something, is not forgotten because no file names it.
-        let mut next = record.clone();
-        if next.apply(next.applied.next(), &entry).is_err() {
-            return;
-        }
-        if !empty {
-            let text = "haresources has changed and is the same on all nodes, so it is being applied.";
-            fx.events.record_cause(now, Severity::Info, "files-taken", "record", text.to_owned());
-        }
-        cluster.propose(entry);
-    }
 }
 
 /// Proposes the first graph after the wire version has been raised, and a new one when the fence devices have changed.

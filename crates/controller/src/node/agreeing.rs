@@ -2,7 +2,7 @@
 
 use crate::agreement::message::PeerMessage;
 use crate::dc::node_loss::{judge_losses, shrink_voters};
-use crate::dc::{let_leavers_go, propose_admissions, propose_configuration, propose_graph};
+use crate::dc::{let_leavers_go, propose_admissions, propose_graph};
 use crate::epoch::refused::propose_refused;
 use crate::epoch::voters::tell_learners;
 use crate::fencing::failed_stop::is_led_by_unstopped;
@@ -118,7 +118,7 @@ impl Node {
             self.cluster.postpone_wire_upgrade();
             return;
         }
-        propose_configuration(&mut self.cluster, &mut self.fx, now);
+        self.dc.propose_configuration(&mut self.cluster, &mut self.fx, now);
         propose_admissions(&mut self.cluster, &self.fencing, &self.epoch, &mut self.fx, now);
         judge_losses(&mut self.cluster, &self.requests, &self.lease, &mut self.fencing, &self.epoch, &mut self.fx, now);
         propose_refused(&mut self.cluster, &self.epoch);
