@@ -17,7 +17,9 @@ pub(super) fn propose_adoptions(
     fencing: &mut Fencing,
     fx: &mut Effects,
 ) -> bool {
-    let nodes: Vec<NodeName> = cluster.adopting_nodes().cloned().collect();
+    // The planner takes every group from a node that is shutting down, so adopting one there would be repeated endlessly.
+    let nodes: Vec<NodeName> =
+        cluster.adopting_nodes().filter(|node| !cluster.leaving().contains(*node)).cloned().collect();
     let Some(record) = cluster.record_with_pending().filter(|_| !nodes.is_empty()) else { return false };
     if cluster.adoption_waits_for(record).is_some() || fencing.waits_for_unseen(cluster, fx) {
         return true;
