@@ -242,6 +242,11 @@ impl Executor {
         }
     }
 
+    /// Returns true once the executor has received a cluster state. It runs no operation before that.
+    pub fn has_record(&self) -> bool {
+        self.record.is_some()
+    }
+
     /// When [`ExecutorInput::Deadline`] is due next, and why.
     pub fn next_deadline(&self) -> Option<(Timestamp, ExecutorTimer)> {
         self.due

@@ -73,12 +73,15 @@ impl Node {
         }
         let rights = self.epoch.rights(&self.cluster, &self.lease, now);
         let news = self.resources.told_rights() != Some(rights);
-        if news && self.fx.record_changed {
+        let is_record_due = self.is_record_due(now);
+        if news && is_record_due {
             // Nothing is started by an old record under a new right, nor by a new record under an old one.
             self.tell(now, ExecutorInput::Rights(Rights { start: false, ..rights }));
         }
         if std::mem::take(&mut self.fx.record_changed) {
             self.resources.invalidate_guard();
+        }
+        if is_record_due {
             let record = match self.cluster.ledger().record() {
                 Some(record) => Some(record.clone()),
                 None => self.resources.shadow().cloned(),
@@ -119,6 +122,17 @@ impl Node {
             self.tell(now, ExecutorInput::CopiesTold { resource, action });
         }
         self.resources.set_shadow_probed(self.cluster.ledger().has_no_epoch() && self.resources.everything_is_known());
+    }
+
+    /// Returns true if the executor must be given the cluster state.
+    ///
+    /// A node without a vote keeps no log, so its saved state can be much older than its assignments. After a restart it waits for
+    /// the current state, for at most `deadtime`. Otherwise it would stop resources that are still assigned to it.
+    fn is_record_due(&self, now: Timestamp) -> bool {
+        if self.resources.executor().has_record() || self.cluster.record().is_none() {
+            return self.fx.record_changed;
+        }
+        !(self.cluster.ledger().is_learner() && self.lease.is_undecided(&self.cluster, now))
     }
 
     /// Does what the executor orders. What it orders of the machine goes out as it is.
