@@ -46,6 +46,18 @@ fn unfinished<'a>(record: &'a Record, change: &'a Override) -> Option<&'a GroupS
     subjects(record, change).find(|(_, spec)| is_open(spec)).map(|(group, _)| group)
 }
 
+/// Returns true if the opposite command has undone a change.
+fn is_superseded(record: &Record, change: &Override) -> bool {
+    let overrides = &record.overrides;
+    match change {
+        Override::Standby(node) => !overrides.standby.contains_key(node),
+        Override::Online(node) => overrides.standby.contains_key(node),
+        Override::Disable(names) => names.iter().any(|name| !overrides.disabled.contains_key(name)),
+        Override::Enable(names) => names.iter().any(|name| overrides.disabled.contains_key(name)),
+        Override::Restart(_) => false,
+    }
+}
+
 /// Describes the failed starts of resources that the operator has started or restarted, and that now run on another node.
 fn failed_starts(record: &Record, change: &Override) -> Vec<String> {
     let starts = matches!(change, Override::Enable(_) | Override::Restart(_));
@@ -82,6 +94,10 @@ pub(super) fn override_outcome(
     took_ms: u64,
     alive: impl FnOnce() -> Alive,
 ) -> Option<Reply> {
+    if is_superseded(record, change) {
+        let reason = format!("`hearth {change}` was undone by a later change before it was complete");
+        return Some(Reply::Failed { reason, help: Some("see `hearth timeline`".to_owned()) });
+    }
     let is_down =
         |group: &&GroupSpec| !is_running(record, group) && !record.overrides.enabled_members(group).is_empty();
     let down = || groups.iter().filter_map(|id| record.model.group(id)).filter(is_down);
