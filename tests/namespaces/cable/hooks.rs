@@ -84,6 +84,18 @@ fn the_hook_of_a_removed_group_is_told_to_stop() {
     ["a", "b"].into_iter().for_each(|node| await_calls(&bench, node, "x:mail:STOP"));
 }
 
+/// Harm: the owner's hook stays MASTER, or is told BACKUP, because the peer's files have removed the group before its own.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_hook_of_a_group_that_the_peer_removes_is_told_to_stop() {
+    let bench = pair(&format!("{ADDRESS}\na 10.77.0.51/24/eth0 name::mail {NOTIFY}::x"), "");
+    await_calls(&bench, "a", "x:mail:BACKUP x:mail:MASTER");
+    await_calls(&bench, "b", "x:mail:BACKUP");
+    std::fs::write(path(&bench, "b", "haresources"), format!("{ADDRESS}\n")).unwrap();
+    bench.order("b", &["reload"]);
+    ["a", "b"].into_iter().for_each(|node| await_calls(&bench, node, "x:mail:STOP"));
+}
+
 /// Harm: a changed hook never learns the state, or its former self stops a service that is running or stays MASTER.
 #[test]
 #[ignore = "needs root: ./run test"]

@@ -75,9 +75,12 @@ impl Resources {
         for (id, hooks) in config.hooks.iter().filter(|_| !config.resources.is_witness(cluster.local())) {
             let group =
                 cluster.record().and_then(|record| record.model.group(id)).or_else(|| config.resources.group(id));
-            let Some((group, state)) = group.and_then(|it| Some((it, self.hook_state(cluster, it, now)?))) else {
-                continue;
+            let Some(group) = group else { continue };
+            let state = match is_removed(cluster, group) {
+                true => self.last_hook_state(group),
+                false => self.hook_state(cluster, group, now),
             };
+            let Some(state) = state else { continue };
             let before = self.hook_states.insert(id.clone(), state);
             if before == Some(state) {
                 continue;
@@ -96,8 +99,18 @@ impl Resources {
 
     /// Returns true if none of these resources can be running here. The executor forgets a removed resource once it has stopped.
     fn are_stopped(&self, members: &BTreeSet<ResourceId>) -> bool {
-        let is_idle = |id| matches!(self.executor.local_state(id), LocalState::Stopped | LocalState::Unknown);
-        self.probes_done && members.iter().all(is_idle) && self.executor.held().is_disjoint(members)
+        let is_idle = |id| match self.executor.local_state(id) {
+            LocalState::Stopped => true,
+            LocalState::Unknown => self.probes_done,
+            _ => false,
+        };
+        members.iter().all(is_idle) && self.executor.held().is_disjoint(members)
+    }
+
+    /// Returns `STOP` once a removed group has stopped, unless its hooks have never been told a state.
+    fn last_hook_state(&self, group: &GroupSpec) -> Option<HookState> {
+        let members = group.resources.iter().map(|member| member.id.clone()).collect();
+        (self.hook_states.contains_key(&group.id) && self.are_stopped(&members)).then_some(HookState::Stop)
     }
 
     /// Returns `None` while the group is partly running, or while something is not known yet.
@@ -123,4 +136,10 @@ impl Resources {
             HookState::Fault
         })
     }
+}
+
+/// Returns true if the cluster has no member of a group that the local files name, because another node's files have changed first.
+fn is_removed(cluster: &Cluster, group: &GroupSpec) -> bool {
+    let configured = cluster.record().filter(|record| !record.node_order.is_empty());
+    configured.is_some_and(|record| group.resources.iter().all(|member| record.model.resource(&member.id).is_none()))
 }
