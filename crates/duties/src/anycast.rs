@@ -81,6 +81,8 @@ impl Lines {
 
         let begins_to_drain = !std::mem::replace(&mut self.is_draining, is_draining) && is_draining;
         let drained = configured.iter().flat_map(|line| &line.addresses).filter(|_| begins_to_drain);
+        // The previous daemon may have left an address that this one has never served.
+        withdrawn.extend(drained.clone().map(|address| (address.ip, address.clone())));
         let report = |address: &AddressSpec| {
             let reason = Some("it is in standby or shutting down".to_owned());
             AddressReport::Anycast { ip: address.ip, reason, is_failure: false }

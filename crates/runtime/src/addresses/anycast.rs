@@ -48,7 +48,7 @@ impl Lines {
     pub(super) fn update(&mut self, context: &Context, config: &Config, is_draining: bool) {
         let update = self.lines.update(config, is_draining);
         update.reports.into_iter().for_each(|report| context.report(report));
-        if update.lines.is_empty() && self.kernel.is_none() {
+        if update.lines.is_empty() && update.withdrawn.is_empty() && self.kernel.is_none() {
             return;
         }
 
