@@ -22,7 +22,7 @@ impl Record {
             let (known, named) = (node.incarnation, report.incarnation);
             return Err(Rejection::Incarnation { node: name.clone(), known, named });
         }
-        if report.number != node.reported + 1 {
+        if report.number != node.reported.saturating_add(1) {
             let (number, reported) = (report.number, node.reported);
             return Err(Rejection::ReportOrder { node: name.clone(), number, reported });
         }

@@ -42,7 +42,7 @@ impl Record {
     pub(crate) fn commit_version(&mut self, version: &ConfigVersion) -> Result<(), Rejection> {
         self.spoken_from(VERSIONS_FROM)?;
         let versions = &mut self.versions;
-        if version.number != versions.list.last().map_or(1, |latest| latest.number + 1) {
+        if version.number != versions.list.last().map_or(1, |latest| latest.number.saturating_add(1)) {
             return Ok(());
         }
         versions.list.push(version.clone());

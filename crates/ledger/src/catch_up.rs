@@ -24,7 +24,7 @@ impl Ledger {
         }
         // Only what this voter's own log holds: behind its decided end there may be entries that never were.
         let decided = paxos.decided().min(state.log.entries().len());
-        let Some(first) = from.0.checked_sub(state.base.applied.0 + 1).map(|first| first as usize) else { return };
+        let Some(first) = from.0.checked_sub(state.base.applied.next().0).map(|first| first as usize) else { return };
         let known = state.log.entries().get(first..decided).unwrap_or_default();
         let entries: Vec<Entry> = known.iter().take(ANSWER_MAX).map(|item| Entry::clone(&item.0)).collect();
         if !entries.is_empty() {
@@ -37,8 +37,8 @@ impl Ledger {
             return;
         }
         self.flush();
-        for (index, entry) in (from.0..).zip(entries) {
-            if self.record.as_ref().is_some_and(|record| index == record.applied.0 + 1) {
+        for (index, entry) in (from.0..u64::MAX).zip(entries) {
+            if self.record.as_ref().is_some_and(|record| index == record.applied.next().0) {
                 self.applied += 1;
                 self.apply(entry.into());
             }

@@ -113,7 +113,7 @@ impl Durable {
             for (node, admission) in lost {
                 durable.revoke(&node, admission);
             }
-            durable.mark += u64::from(line.counts());
+            durable.mark = durable.mark.saturating_add(u64::from(line.counts()));
             match (line, &mut durable.epoch) {
                 (Line::Note(key, value), _) => {
                     durable.notes.insert(key, value);

@@ -23,7 +23,7 @@ impl Ledger {
 
     fn next_name(&mut self) -> EpochName {
         let nonce = self.nonce();
-        EpochName { number: self.durable.number_seen + 1, founder: self.params.local.clone(), nonce }
+        EpochName { number: self.durable.number_seen.saturating_add(1), founder: self.params.local.clone(), nonce }
     }
 
     /// Ends the epoch in favour of one with these voters, in the ordinary way (R-LEDGER-4). Only the DC may.

@@ -167,7 +167,7 @@ impl Founding {
             return;
         }
         self.retry_at = now + self.retry * if reachable.iter().all(|name| &self.local < name) { 1 } else { 2 };
-        let count = self.consent.promised.as_ref().map_or(0, |(count, _)| *count) + 1;
+        let count = self.consent.promised.as_ref().map_or(0, |(count, _)| *count).saturating_add(1);
         let round = (count, self.local.clone());
         self.consent.promised = Some(round.clone());
         let own = (self.identity, self.accepted());

@@ -192,7 +192,7 @@ impl Members {
             });
         }
         // A link that has not been heard remembers nothing: what no other link's window would remember is not new to it.
-        if heartbeat.number.0 + WINDOW_BITS <= peer.newest.0 {
+        if heartbeat.number.0.saturating_add(WINDOW_BITS) <= peer.newest.0 {
             return false;
         }
         let peer_link = peer.links.entry(link).or_insert_with(PeerLink::new);

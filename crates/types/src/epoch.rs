@@ -16,9 +16,9 @@ macro_rules! number {
         pub struct $name(#[n(0)] pub u64);
 
         impl $name {
-            /// The number after this one.
+            /// Returns the following number. It saturates, because a file or a peer can supply any value.
             pub fn next(self) -> Self {
-                $name(self.0 + 1)
+                $name(self.0.saturating_add(1))
             }
         }
 

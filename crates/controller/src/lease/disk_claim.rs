@@ -277,7 +277,7 @@ impl Lease {
         let lost = !alive && !one_way && now >= cluster.members().lost_at(other);
         let epoch = match self.disk_claim.told.as_ref().map(|told| &told.want) {
             Some(ClaimWant::Hold { epoch, .. }) => *epoch,
-            _ => cluster.ledger().number_seen() + 1,
+            _ => cluster.ledger().number_seen().saturating_add(1),
         };
         let hold = ClaimWant::Hold { epoch, other_is_off };
         // What another one has to stop for is not claimed by who cannot serve it (R-MEM-7).

@@ -31,7 +31,7 @@ impl Ledger {
             self.revoke_by_lines(&mut lines);
             self.note_in_state(&lines);
             let binding = lines.iter().filter(|line| line.counts()).count() as u64;
-            self.durable.mark += binding + u64::from(self.rewrite);
+            self.durable.mark = self.durable.mark.saturating_add(binding + u64::from(self.rewrite));
             let mark = self.durable.mark;
             self.lines_behind += lines.len();
             let groups = self.record().map_or(0, |record| record.model.groups.len());
@@ -60,7 +60,9 @@ impl Ledger {
         let length = self.durable.epoch.as_ref().map_or(0, |state| state.log.entries().len());
         for mut message in messages {
             leave_out_end(&mut message, length);
-            let to = self.voters().get(message.get_receiver() as usize - 1).map(|voter| voter.name.clone());
+            // The receiver can come from a ballot in a peer's message, so it may be any number.
+            let position = (message.get_receiver() as usize).checked_sub(1);
+            let to = position.and_then(|position| self.voters().get(position)).map(|voter| voter.name.clone());
             if let Some(to) = to {
                 self.say(&to, LedgerMessage::Paxos { epoch: epoch.clone(), message });
             }

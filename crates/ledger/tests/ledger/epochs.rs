@@ -4,6 +4,9 @@
 use hearth_cib::Entry;
 use hearth_ledger::{Ledger, LedgerMessage, LedgerOut, Params, Relation, RivalOffer};
 use hearth_types::{EpochName, NodeIdentity, NodeName, PermitKind, Timestamp};
+use omnipaxos::ballot_leader_election::Ballot;
+use omnipaxos::messages::Message;
+use omnipaxos::messages::sequence_paxos::{Decide, PaxosMessage, PaxosMsg};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -231,6 +234,21 @@ fn one_lost_acknowledgement_does_not_freeze_a_pair() {
     world.run();
     assert!(!world.ledgers[dc].has_undecided());
     world.same_record();
+}
+
+#[test]
+fn a_ballot_of_an_unknown_voter_causes_no_panic() {
+    for pid in [0, 3, u64::MAX] {
+        let mut world = World::together([1, 1]);
+        let (dc, epoch) = (world.dc(), world.ledgers[0].epoch().unwrap().clone());
+        // An outdated ballot is rejected with a message to the voter that it names.
+        let decide = Decide { n: Ballot { pid, ..Ballot::default() }, seq_num: Default::default(), decided_idx: 0 };
+        let (from, to) = (dc as u64 + 1, 2 - dc as u64);
+        let message = Message::SequencePaxos(PaxosMessage { from, to, msg: PaxosMsg::Decide(decide) });
+        let follower = &mut world.ledgers[1 - dc];
+        follower.handle(&name(dc), LedgerMessage::Paxos { epoch, message });
+        assert!(!follower.drain().iter().any(|out| matches!(out, LedgerOut::Say { .. })));
+    }
 }
 
 #[test]

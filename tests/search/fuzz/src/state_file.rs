@@ -46,3 +46,13 @@ pub(crate) fn run(bytes: &[u8]) {
         ledger.settle();
     }
 }
+
+#[test]
+fn the_largest_number_at_any_position_causes_no_overflow() {
+    let (state, lines) = written();
+    let length = state.len() + lines.iter().map(|line| line.len() + 1).sum::<usize>();
+    for position in 0..u16::try_from(length).unwrap() {
+        let [high, low] = position.to_be_bytes();
+        run(&[high, low, 0xfd]);
+    }
+}
