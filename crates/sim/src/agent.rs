@@ -87,6 +87,8 @@ pub struct Agents {
     pub flaws: BTreeMap<ResourceId, Flaw>,
     /// What was started or stopped here since the machine has power: from then on it is known whether its status is right.
     pub tried: BTreeSet<ResourceId>,
+    /// The resources whose last stop since the boot has failed.
+    pub failed_stops: BTreeSet<ResourceId>,
     /// A broken node (mutant): a status counts whatever that has shown.
     pub believes: bool,
     /// The OCF services whose start fails, by primitive.

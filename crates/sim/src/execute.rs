@@ -288,6 +288,14 @@ impl World {
         if matches!(outcome, OpOutcome::Failed { code: Some(_), .. } | OpOutcome::TimedOut { .. }) {
             self.site.failed_agents.insert(op.spec.id.clone());
         }
+        if op.action == OpAction::Stop {
+            let failed_stops = &mut self.site.machines[node].agents.failed_stops;
+            _ = if outcome == OpOutcome::Ok {
+                failed_stops.remove(&op.spec.id)
+            } else {
+                failed_stops.insert(op.spec.id.clone())
+            };
+        }
         self.see(&Seen::OpEnded { node, op: &op, outcome: &outcome });
         if self.site.mutant == Some(Mutant::TrustsEachTime) && op.action == OpAction::Start && outcome != OpOutcome::Ok
         {

@@ -141,6 +141,9 @@ impl World {
             _ => ms(120),
         };
         let (took, result) = self.word("power switch", mode, answers_in, timeout);
+        if mode != SwitchMode::Works && !harmless {
+            self.site.slow_fence_ends_at = self.site.slow_fence_ends_at.max(self.site.now + took);
+        }
         let unconfirmed = self.site.mutant == Some(Mutant::FencesUnconfirmed) && !harmless;
         let (took, result) = if unconfirmed { (ms(1), Ok("ordered".to_owned())) } else { (took, result) };
         let run = self.site.machines[node].run;

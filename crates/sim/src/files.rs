@@ -31,11 +31,13 @@ impl World {
         }
     }
 
-    /// Changes the deadtime in a node's ha.cf, and reloads its daemon.
+    /// Changes the deadtime in a node's ha.cf, and reloads its daemon. The operator undoes an edit that is refused.
     pub(crate) fn set_deadtime(&mut self, node: usize, deadtime: Duration) {
         self.site.longest_deadtime = self.site.longest_deadtime.max(deadtime);
-        self.site.machines[node].config.cluster.timing.deadtime = deadtime;
-        self.read_files(node);
+        let previous = std::mem::replace(&mut self.site.machines[node].config.cluster.timing.deadtime, deadtime);
+        if !self.read_files(node).is_empty() {
+            self.site.machines[node].config.cluster.timing.deadtime = previous;
+        }
     }
 
     /// Schedules [`hearth_controller::Output::WriteResources`]. The text must be that of a variant.

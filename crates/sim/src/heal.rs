@@ -43,7 +43,9 @@ pub(crate) fn heal(world: &mut World, lost: &[usize], quiet: Option<Duration>) -
         if pending(&world.site).is_none() {
             let since = *well_since.get_or_insert(world.site.now);
             let (held, still) = (world.site.now.since(since), world.site.now.since(world.stirred_at));
-            if held >= HOLDS_FOR || quiet.is_some_and(|quiet| held.min(still) >= quiet) {
+            // A node with a longer deadtime is the last to notice that another node is lost.
+            let longer = world.site.longest_deadtime.saturating_sub(world.site.layout.timing.deadtime);
+            if held >= HOLDS_FOR + longer || quiet.is_some_and(|quiet| held.min(still) >= quiet + longer) {
                 return Ok(());
             }
             continue;

@@ -62,6 +62,7 @@ impl World {
         machine.volatile = machine.volatile.take().and_then(|note| keeps_token.then(|| token_of(&note)).flatten());
         (machine.heard_since_boot, machine.told_off_since_boot) = (0, 0);
         machine.agents.tried.clear();
+        machine.agents.failed_stops.clear();
         machine.programs.lose_power();
         machine.adopts = false;
         machine.lease = None;

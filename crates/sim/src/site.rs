@@ -54,6 +54,8 @@ pub struct Site {
     pub orders: BTreeMap<u64, Order>,
     /// Resources whose agent has really failed. Nobody can know whether it would work by now.
     pub failed_agents: BTreeSet<ResourceId>,
+    /// When the last fence that was ordered from a faulty power switch is answered, or times out.
+    pub slow_fence_ends_at: Timestamp,
     /// When an operator last cleared failures, while everything heals.
     pub cleared_at: Option<Timestamp>,
     /// The node to which the provider sends the packets for each address.
@@ -134,6 +136,7 @@ impl Site {
             layout,
             orders: BTreeMap::new(),
             failed_agents: BTreeSet::new(),
+            slow_fence_ends_at: Timestamp::ZERO,
             cleared_at: None,
             assigned: BTreeMap::new(),
             versions: BTreeMap::new(),

@@ -2,6 +2,7 @@
 
 use super::{Blame, Checker, Seen};
 use crate::act::{Act, FeatureAct};
+use crate::machine::Machine;
 use crate::site::Site;
 use hearth_types::{OpAction, ResourceId};
 use std::collections::BTreeSet;
@@ -32,8 +33,15 @@ impl Checker for Adoption {
             Seen::Act(Act::Start(_) | Act::Kill(_)) => {}
             Seen::Act(_) => self.found.clear(),
             Seen::OpStarted { node, action: action @ (OpAction::Start | OpAction::Stop), spec } => {
-                let have_all_started = site.machines.iter().all(|machine| machine.run > 0);
-                if have_all_started && self.found.contains(&spec.id) && !site.excuse.excuses(&spec.id) {
+                // The cluster continues without a node whose daemon is late.
+                let is_late = |machine: &Machine| {
+                    let deadtime = site.layout.timing.deadtime;
+                    machine.run == 0 || machine.absent_since.is_some_and(|since| site.now.since(since) >= deadtime)
+                };
+                if site.machines.iter().any(is_late) {
+                    self.found.clear();
+                }
+                if self.found.contains(&spec.id) && !site.excuse.excuses(&spec.id) {
                     blame.that(format!("{action:?} of the running {} on {}", spec.id, site.name(*node)));
                 }
             }

@@ -2,6 +2,7 @@
 //! nodes are healthy apart from their cables and hear each other, and docs/split-brain.md promises a failover from the nodes
 //! that are down. Past failures may choose among several nodes, but never exclude the last one (R-MEM-7).
 
+use super::obligations::is_steady;
 use super::{Blame, Checker, Seen};
 use crate::act::{Act, SwitchMode};
 use crate::layout::{Supplies, ms};
@@ -28,6 +29,10 @@ pub struct Nowhere {
     up: Vec<usize>,
     /// Nodes that have a duplicate on the network.
     clones: BTreeSet<usize>,
+    /// The boot in which each node has joined the cluster, and so has acquired the right to fence (R-PAIR-3).
+    joined_in: BTreeMap<usize, u64>,
+    /// The node that has taken the disk lock since both nodes were last in contact. It keeps the lock while it is off.
+    lock_holder: Option<usize>,
 }
 
 impl Checker for Nowhere {
@@ -44,6 +49,12 @@ impl Checker for Nowhere {
                 }
                 self.since.clear();
             }
+            Seen::Event { node, event } => match &*event.name {
+                "confirmed" | "epoch-began" => _ = self.joined_in.insert(*node, site.machines[*node].boots),
+                "gives-way" => _ = self.joined_in.remove(node),
+                "claimed" => self.lock_holder = Some(*node),
+                _ => {}
+            },
             Seen::Deadline { .. } if site.now >= self.next_at => {
                 self.next_at = site.now + EVERY;
                 self.check(site, blame);
@@ -62,6 +73,9 @@ impl Nowhere {
         let (up, down): (Vec<usize>, Vec<usize>) = site.nodes().partition(|node| site.machines[*node].powered);
         if std::mem::replace(&mut self.up, up.clone()) != up {
             self.since.clear();
+        }
+        if self.lock_holder.is_some() && is_steady(site) {
+            self.lock_holder = None;
         }
         let Some(first) = up.first().map(|node| &site.machines[*node]) else { return self.since.clear() };
         let groups = &site.layout.variants[first.variant];
@@ -127,7 +141,15 @@ impl Nowhere {
             && !may_stay_down
             && group.resources.iter().all(is_sound)
             && up.iter().copied().all(is_healthy)
-            && (down.is_empty() || is_failover_promised(site, group, up, down))
+            && site.now >= site.slow_fence_ends_at
+            && (down.is_empty() || (!self.must_wait(site, up[0], down) && is_failover_promised(site, group, up, down)))
+    }
+
+    /// Returns true if the survivor of a pair must wait for an operator, because it lacks the disk lock or the right to fence.
+    fn must_wait(&self, site: &Site, survivor: usize, down: &[usize]) -> bool {
+        let has_joined = self.joined_in.get(&survivor) == Some(&site.machines[survivor].boots);
+        let lacks_right = site.is_pair() && site.layout.is_fenced() && !has_joined;
+        lacks_right || self.lock_holder.is_some_and(|holder| down.contains(&holder))
     }
 }
 

@@ -23,8 +23,8 @@ pub struct Quarantine {
     owner: BTreeMap<ResourceId, usize>,
     /// Starts that failed since anything else befell the cluster.
     failed: BTreeMap<(usize, ResourceId), Vec<Timestamp>>,
-    /// The same since the beginning.
-    ever: BTreeSet<(usize, ResourceId)>,
+    /// The number of failed starts since the beginning.
+    ever: BTreeMap<(usize, ResourceId), usize>,
     /// How many daemons were started. A slow power switch restarts a machine long after the act.
     started: u64,
     /// Losses of a machine.
@@ -64,7 +64,7 @@ impl Checker for Quarantine {
                 // What came too late was not tried.
                 if matches!(outcome, OpOutcome::Failed { code: Some(_), .. } | OpOutcome::TimedOut { .. }) {
                     let key = (*node, op.spec.id.clone());
-                    self.ever.insert(key.clone());
+                    *self.ever.entry(key.clone()).or_default() += 1;
                     // A new daemon is not told how a start of the old one has ended.
                     if op.run == site.machines[*node].run {
                         self.failed.entry(key).or_default().push(site.now);
@@ -110,7 +110,7 @@ impl Quarantine {
         let decides = |name: &str| site.layout.node(name).is_some_and(|dc| dc != node && self.has_seen_all(site, dc));
         let knows = site.status(from).is_some_and(|status| status.dc.as_deref().is_some_and(decides));
         let well = self.has_seen_all(site, from) && is_well(site, from) && !self.lost.contains_key(&from);
-        let fails = self.ever.iter().any(|(on, _)| *on == from);
+        let fails = self.ever.keys().any(|(on, _)| *on == from);
         if recent && knows && well && !fails && site.cleared_at.is_none() {
             let (name, from) = (site.name(node), site.name(from));
             blame.that(format!("{name} was lost {} times and gets {resource} from {from}", losses.len()));
@@ -129,7 +129,7 @@ impl Quarantine {
         let group = groups.iter().find(|group| group.resources.iter().any(|spec| spec.id == *resource))?;
         let on = *self.owner.get(&group.resources[0].id).filter(|on| **on != node)?;
         let here = group.resources.iter().all(|spec| self.owner.get(&spec.id) == Some(&on));
-        let fails = group.resources.iter().any(|spec| self.ever.contains(&(on, spec.id.clone())));
+        let fails = group.resources.iter().any(|spec| self.ever.contains_key(&(on, spec.id.clone())));
         (here && !fails && site.nodes().all(|node| is_well(site, node))).then_some(group)
     }
 
@@ -138,7 +138,7 @@ impl Quarantine {
         let Some(failed) = self.failed.get(&(node, resource.clone())) else { return };
         let (Some(last), Some(span)) = (failed.last(), Self::span(site, failed.len())) else { return };
         let elsewhere =
-            self.owner.get(resource).is_some_and(|on| *on != node && !self.ever.iter().any(|(it, _)| it == on));
+            self.owner.get(resource).is_some_and(|on| *on != node && !self.ever.keys().any(|(it, _)| it == on));
         let well = site.nodes().all(|node| is_well(site, node)) && site.cleared_at.is_none();
         let waited = site.now.since(*last);
         if elsewhere && well && waited < span * 19 / 20 {
@@ -149,10 +149,11 @@ impl Quarantine {
 
     /// Where it is wanted there, it is tried again when the span is over.
     fn not_tried(&self, site: &Site, blame: &mut Blame<'_>) {
-        for ((node, resource), failed) in &self.failed {
-            let (Some(last), Some(span)) = (failed.last(), Self::span(site, failed.len())) else { continue };
+        for (key @ (node, resource), failed) in &self.failed {
+            // The daemon also remembers the failures from before the last act.
+            let (Some(last), Some(span)) = (failed.last(), Self::span(site, self.ever[key])) else { continue };
             let Some(group) = self.has_elsewhere(site, *node, resource) else { continue };
-            let wanted = site.layout.auto_failback && group.preferred.first() == Some(&site.layout.names[*node]);
+            let wanted = is_failback_due(site, *node, group);
             let waited = site.now.since(*last);
             if wanted && !self.lost.contains_key(node) && waited > span * 21 / 20 + MOVES_WITHIN {
                 let name = site.name(*node);
@@ -170,4 +171,17 @@ fn is_well(site: &Site, node: usize) -> bool {
     let agents =
         machine.agents.trouble == 0 && machine.agents.flaws.values().all(|flaw| *flaw == crate::agent::Flaw::FailStart);
     machine.awake() && cables && agents && !machine.disk.failed && together()
+}
+
+/// Returns true if `auto_failback` should take a group to `node`, unless a past failure prevents it.
+fn is_failback_due(site: &Site, node: usize, group: &GroupSpec) -> bool {
+    let machine = &site.machines[node];
+    let record = machine.controller.as_ref().and_then(|controller| controller.record());
+    let is_pinned = record.is_some_and(|record| record.placements.contains_key(&group.id));
+    site.layout.auto_failback
+        && group.preferred.first() == Some(&site.layout.names[node])
+        && site.passes_checks(node, &group.id)
+        && !site.is_in_standby(node, node)
+        && !machine.programs.provider_has_failed
+        && !is_pinned
 }

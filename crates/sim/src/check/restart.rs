@@ -7,7 +7,8 @@ use crate::layout::ms;
 use crate::network::Quality;
 use crate::shared::PathMode;
 use crate::site::Site;
-use hearth_types::{OpAction, ResourceId, Timestamp};
+use hearth_controller::Record;
+use hearth_types::{GroupId, GroupSpec, OpAction, ResourceId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -24,12 +25,14 @@ pub struct Restart {
     next_at: Timestamp,
     /// When each node was last disturbed.
     disturbed_at: BTreeMap<usize, Timestamp>,
+    /// When each group last had a reason to leave each node.
+    displaced_at: BTreeMap<(usize, GroupId), Timestamp>,
     /// Since when each node has lacked its daemon, or a majority of healthy voters.
     unrenewed_since: BTreeMap<usize, Timestamp>,
     /// Nodes that have a duplicate on the network.
     clones: BTreeSet<usize>,
-    /// Unexplained stops: where and when.
-    stopped: BTreeMap<ResourceId, (usize, Timestamp)>,
+    /// Unexplained stops: the node, the group and the time.
+    stopped: BTreeMap<ResourceId, (usize, GroupId, Timestamp)>,
 }
 
 impl Checker for Restart {
@@ -43,8 +46,11 @@ impl Checker for Restart {
                 if let Act::Clone(node, there) = act {
                     let _ = if *there { self.clones.insert(*node) } else { self.clones.remove(node) };
                 }
-                if let Act::Stop(node) = act {
+                if let Act::Stop(node) | Act::Feature(_, FeatureAct::NodeStandby(node, true)) = act {
                     self.disturbed_at.insert(*node, site.now);
+                }
+                if let Act::Feature(_, FeatureAct::Move(group, _)) = act {
+                    self.displaced_at.extend(site.nodes().map(|node| ((node, group.as_str().into()), site.now)));
                 }
                 if is_intervention(act) {
                     self.disturbed_at.extend(site.nodes().map(|node| (node, site.now)));
@@ -55,17 +61,26 @@ impl Checker for Restart {
                     self.unrenewed_since.entry(*node).or_insert(site.now);
                 }
             }
+            // A new daemon gets the disk lock only after deadtime. If its peer is absent, its lease ends before that.
+            Seen::Event { node, event } if event.name == "started" && site.layout.tiebreaker_disk => {
+                if site.nodes().any(|peer| !site.machines[peer].awake() && peer != *node) {
+                    self.disturbed_at.insert(*node, site.now);
+                }
+            }
             Seen::Deadline { .. } if site.now >= self.next_at => self.sample(site),
             Seen::OpStarted { node, action: OpAction::Stop, spec } if site.machines[*node].kernel.runs(&spec.id) => {
                 self.sample(site);
-                let is_calm = self.disturbed_at.get(node).is_none_or(|at| site.now.since(*at) > AFTERMATH);
-                if is_calm && has_no_other_reason(site, *node, &spec.id) {
-                    self.stopped.insert(spec.id.clone(), (*node, site.now));
+                let Some((group, _)) = record_of(site, *node).and_then(|it| it.model.resource(&spec.id)) else {
+                    return;
+                };
+                let is_calm = self.last_reason_at(*node, &group.id).is_none_or(|at| site.now.since(at) > AFTERMATH);
+                if is_calm && has_no_other_reason(site, *node, group) {
+                    self.stopped.insert(spec.id.clone(), (*node, group.id.clone(), site.now));
                 }
             }
             Seen::OpStarted { node, action: OpAction::Start, spec } => {
-                let Some((_, at)) = self.stopped.remove(&spec.id).filter(|(on, _)| on == node) else { return };
-                if self.disturbed_at.get(node).is_none_or(|disturbed_at| *disturbed_at < at) {
+                let Some((_, group, at)) = self.stopped.remove(&spec.id).filter(|(on, ..)| on == node) else { return };
+                if self.last_reason_at(*node, &group).is_none_or(|reason_at| reason_at < at) {
                     let (name, id) = (site.name(*node), &spec.id);
                     blame.that(format!("{name} was healthy, but stopped {id} at {at} and starts it again"));
                 }
@@ -80,14 +95,22 @@ impl Checker for Restart {
 }
 
 impl Restart {
+    /// Returns the last time at which something could explain a stop of `group` on `node`.
+    fn last_reason_at(&self, node: usize, group: &GroupId) -> Option<Timestamp> {
+        self.disturbed_at.get(&node).max(self.displaced_at.get(&(node, group.clone()))).copied()
+    }
+
     fn sample(&mut self, site: &Site) {
         self.next_at = site.now + EVERY;
         let excuse = &site.excuse;
         let is_degraded = site.network.quality.iter().any(|quality| *quality != Quality::GOOD);
         let is_unsettled = is_degraded || !self.clones.is_empty() || excuse.addresses || excuse.believes_lies();
-        // A slow disk can delay a move for longer than its aftermath.
-        let is_unsettled = is_unsettled || site.has_pending_move();
         for node in site.nodes() {
+            let groups = record_of(site, node).into_iter().flat_map(|record| &record.model.groups);
+            for group in groups.filter(|group| has_reason_to_leave(site, node, group)) {
+                self.displaced_at.insert((node, group.id.clone()), site.now);
+            }
+
             let is_renewed = site.machines[node].awake() && (site.is_pair() || has_majority(site, node));
             // A gap is also measured when it ends, because nothing is sampled while all nodes are frozen.
             let since = match is_renewed {
@@ -120,7 +143,7 @@ fn is_intervention(act: &Act) -> bool {
             | Act::ByHand { .. }
             | Act::LoseState(_)
             | Act::Restore(_)
-            | Act::Feature(_, FeatureAct::Move(..) | FeatureAct::NodeStandby(..) | FeatureAct::StopAll)
+            | Act::Feature(_, FeatureAct::StopAll)
     )
 }
 
@@ -136,19 +159,30 @@ fn is_healthy(site: &Site, node: usize) -> bool {
     let paths = machine.pingable && machine.slot.path == PathMode::Works && !machine.carrier.contains(&false);
     // In a split, this node may be on the side that must give way.
     let mut peers = site.nodes().filter(|peer| *peer != node && site.machines[*peer].awake());
-    let programs = machine.programs.failing_checks.is_empty() && machine.programs.provider == ProgramMode::Works;
-    is_fit(site, node) && agents && paths && programs && peers.all(|peer| site.together(node, peer))
+    is_fit(site, node) && agents && paths && peers.all(|peer| site.together(node, peer))
+}
+
+/// Returns true if a check or the provider of a group fails on a node, or a command is moving the group away.
+fn has_reason_to_leave(site: &Site, node: usize, group: &GroupSpec) -> bool {
+    let machine = &site.machines[node];
+    let has_provider = || group.resources.iter().any(|spec| machine.config.addressing.providers.contains_key(&spec.id));
+    !site.passes_checks(node, &group.id)
+        || (machine.programs.provider != ProgramMode::Works && has_provider())
+        // A slow disk can delay a move for longer than its aftermath.
+        || site.is_moving_away(node, group)
+}
+
+fn record_of(site: &Site, node: usize) -> Option<&Record> {
+    site.machines[node].controller.as_ref()?.record()
 }
 
 /// Returns true if the node is the only voter, and so has no lease that could expire.
 fn is_sole_voter(site: &Site, node: usize) -> bool {
-    let record = site.machines[node].controller.as_ref().and_then(|controller| controller.record());
-    record.is_some_and(|record| record.voters.len() == 1)
+    record_of(site, node).is_some_and(|record| record.voters.len() == 1)
 }
 
 fn has_majority(site: &Site, node: usize) -> bool {
-    let record = site.machines[node].controller.as_ref().and_then(|controller| controller.record());
-    record.is_some_and(|record| {
+    record_of(site, node).is_some_and(|record| {
         // A voter counts only under the identity that the epoch knows.
         let is_in_epoch = |voter: usize| site.machines[voter].stated.as_ref().is_some_and(|it| it.epoch.is_some());
         let voters = record.voters.iter().filter_map(|voter| site.layout.node(voter.name.as_str()));
@@ -157,10 +191,8 @@ fn has_majority(site: &Site, node: usize) -> bool {
     })
 }
 
-/// Returns true if neither a failure in its group nor a failback can be the reason to stop `resource` on `node`.
-fn has_no_other_reason(site: &Site, node: usize, resource: &ResourceId) -> bool {
-    let record = site.machines[node].controller.as_ref().and_then(|controller| controller.record());
-    let Some((group, _)) = record.and_then(|record| record.model.resource(resource)) else { return false };
+/// Returns true if neither a failure nor a failback can be the reason to stop a member of `group` on `node`.
+fn has_no_other_reason(site: &Site, node: usize, group: &GroupSpec) -> bool {
     let has_failed = |id: &ResourceId| site.failed_agents.contains(id) || site.excuse.misleads(id);
     // The preferred node may fail again before the group has started there.
     let may_fail_back = site.layout.auto_failback && group.preferred.first() != Some(&site.layout.names[node]);

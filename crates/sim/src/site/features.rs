@@ -13,6 +13,13 @@ impl Site {
         checks.all(|check| !check.is_required || !machine.programs.failing_checks.contains_key(&check.attribute))
     }
 
+    /// Returns true if all `needs::` and `prefers::` checks that a node's files have for a group pass there.
+    pub(crate) fn passes_checks(&self, node: usize, group: &GroupId) -> bool {
+        let machine = &self.machines[node];
+        let mut checks = machine.config.graph.checks().get(group).into_iter().flatten();
+        checks.all(|check| !machine.programs.failing_checks.contains_key(&check.attribute))
+    }
+
     /// Returns true if the cluster state of `observer` has `node` in standby.
     pub fn is_in_standby(&self, observer: usize, node: usize) -> bool {
         let machine = &self.machines[observer];
@@ -32,19 +39,20 @@ impl Site {
         record.maintenance_of(&group.id).is_none() && !self.layout.crm.last().is_some_and(|file| suspends(&file.text))
     }
 
-    /// Returns true if a command that moves groups has not been answered yet.
-    pub(crate) fn has_pending_move(&self) -> bool {
-        self.orders.values().any(|order| {
+    /// Returns true if a command that takes `group` away from `node` has not been answered yet.
+    pub(crate) fn is_moving_away(&self, node: usize, group: &GroupSpec) -> bool {
+        let name = self.name(node);
+        self.orders.values().filter(|order| !order.done).any(|order| {
+            let moves = match &order.request {
+                Request::Standby { .. } => order.node == node,
+                Request::Takeover { .. } => order.node != node,
+                Request::Failback { .. } => group.preferred.first().is_none_or(|home| home.as_str() != name),
+                Request::Move { name: moved, .. } => moved.as_deref() == Some(group.id.as_str()),
+                Request::NodeStandby { node: target, on, .. } => *on && target.as_deref() == Some(name),
+                _ => false,
+            };
             let machine = &self.machines[order.node];
-            let moves = matches!(
-                order.request,
-                Request::Standby { .. }
-                    | Request::Takeover { .. }
-                    | Request::Failback { .. }
-                    | Request::Move { .. }
-                    | Request::NodeStandby { .. }
-            );
-            moves && !order.done && machine.run == order.run && machine.controller.is_some()
+            moves && machine.run == order.run && machine.controller.is_some()
         })
     }
 }

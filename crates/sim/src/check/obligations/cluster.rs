@@ -4,7 +4,7 @@ use super::Open;
 use crate::act::ProgramMode;
 use crate::layout::ms;
 use crate::site::Site;
-use hearth_controller::Record;
+use hearth_controller::{ATTRIBUTES_FROM, Record};
 use hearth_types::GroupSpec;
 use std::time::Duration;
 
@@ -67,7 +67,8 @@ fn check_preferences(site: &Site, record: &Record, group: &GroupSpec, nodes: (us
     }
     // An operator's move overrides the checks that were already failing.
     let is_better = |node: &usize| reaches(*node) >= reaches(owner) && passed(*node) > passed(owner);
-    if !record.placements.contains_key(&group.id) && others.iter().any(is_better) {
+    let are_checks_shared = record.wire_version >= ATTRIBUTES_FROM;
+    if are_checks_shared && !record.placements.contains_key(&group.id) && others.iter().any(is_better) {
         open.push((format!("prefers: {} stays on {name}, where its check fails", group.id), MOVED_WITHIN));
     }
 }

@@ -32,6 +32,10 @@ impl Checker for Obligations {
     }
 
     fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
+        // Nothing is sampled while all daemons are absent, and a new daemon has its own time to act.
+        if matches!(seen, Seen::Event { event, .. } if event.name == "started") {
+            self.since.clear();
+        }
         // An act is seen before it takes effect, so no state between two acts is missed.
         let is_due = match seen {
             Seen::Act(_) => true,

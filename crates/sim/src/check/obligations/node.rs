@@ -61,6 +61,10 @@ fn check_hooks(site: &Site, node: usize, config: &Config, group: &GroupSpec, ope
     let (machine, name) = (&site.machines[node], site.name(node));
     let Some(hooks) = config.hooks.get(&group.id) else { return };
     let running = group.resources.iter().filter(|spec| machine.kernel.runs(&spec.id)).count();
+    // After a failed stop, the daemon must assume that the resource is still running.
+    if group.resources.iter().any(|spec| machine.agents.failed_stops.contains(&spec.id)) {
+        return;
+    }
     let is_fit = site.passes_needs(node, &group.id) && machine.carrier[0];
     let allowed: &[HookState] = match running {
         0 if !is_fit => &[HookState::Fault],

@@ -38,7 +38,8 @@ fn every_listed_seed_still_fails() {
     assert!(passing.is_empty(), "remove these from CRM_FAILURES: {passing:#?}");
 }
 
-/// A node stops a resource that it has found, while a later member of the group is still being probed.
+/// An adopting daemon is killed before the cluster state has a configuration. The next one knows only the members that the
+/// first had found, and stops them before it learns of a later member.
 #[test]
 fn found_resources_are_still_stopped_out_of_order() {
     let story = "adopt b

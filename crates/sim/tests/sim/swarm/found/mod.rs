@@ -2,6 +2,7 @@
 //! seed, and the acts stand here.
 
 mod excused;
+mod features;
 mod founding;
 mod more;
 mod pairs;
