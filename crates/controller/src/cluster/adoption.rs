@@ -82,10 +82,12 @@ impl Cluster {
         self.adoptions.is_under_way().then_some(&self.local).into_iter().chain(peers)
     }
 
-    /// Returns a live node whose probes adoption is waiting for. A cluster that runs something never waits, because that
-    /// could delay a failover.
+    /// Returns a node whose probes adoption is waiting for: one that is alive, or may still start within `initdead`. A cluster that
+    /// runs something never waits, because that could delay a failover.
     pub(crate) fn adoption_waits_for<'a>(&self, record: &'a Record) -> Option<&'a NodeName> {
-        let is_live = |name: &NodeName| *name == self.local || (self.members.is_alive(name) && !self.is_refused(name));
+        let is_present =
+            |name: &NodeName| self.members.is_alive(name) || self.last_wake_at() < self.members.lost_at(name);
+        let is_live = |name: &NodeName| *name == self.local || (is_present(name) && !self.is_refused(name));
         let unprobed = record.nodes.iter().filter(|(_, node)| record.assignments.is_empty() && !node.probed);
         unprobed.map(|(name, _)| name).find(|name| is_live(name) && !self.leaving.contains(*name))
     }
