@@ -27,14 +27,28 @@ fn is_let_in(cluster: &Cluster, record: &Record, node: &NodeName, join: &Join) -
         && cluster.members().is_alive(node)
 }
 
-/// Whether the voters that stay and are here carry an owner without the new one, which vouches for nobody before it
-/// votes. [Else an owner has no majority from the moment on at which it accepts the new list (R-LEASE-12), and stops.]
+/// Returns true if the remaining voters sustain every owner's lease without the new voter, which acknowledges nobody before it
+/// votes. Otherwise an owner would lose its majority, and stop, as soon as it accepts the new list (R-LEASE-12).
 fn would_carry(cluster: &Cluster, record: &Record, new: &NodeName, gone: Option<&NodeName>) -> bool {
     let stays = |voter: &&Voter| voter.name != *new && Some(&voter.name) != gone;
-    let stay: Vec<&Voter> = record.voters.iter().filter(stays).collect();
-    let here =
-        stay.iter().filter(|voter| voter.name == *cluster.local() || cluster.voter_heartbeat(voter).is_some()).count();
-    !record.has_leases() || here * 2 > stay.len() + 1
+    let remaining: Vec<&Voter> = record.voters.iter().filter(stays).collect();
+    let is_owner = |node: &&NodeName| record.is_admitted(node) && record.active_on(node).next().is_some();
+    let is_majority = |count: usize| count * 2 > remaining.len() + 1;
+
+    let is_local = |voter: &Voter| voter.name == *cluster.local();
+    let present = || remaining.iter().filter(|voter| is_local(voter) || cluster.voter_heartbeat(voter).is_some());
+    // A voter that has just restarted is heard before it acknowledges anybody.
+    let acknowledges = |voter: &Voter, owner: &NodeName| {
+        let mut reports = cluster.voter_heartbeat(voter).into_iter().flat_map(|heartbeat| &heartbeat.peers);
+        is_local(voter) || voter.name == *owner || reports.any(|it| it.node == *owner && it.vouch.is_some())
+    };
+    let keeps_lease = |owner: &NodeName| is_majority(present().filter(|voter| acknowledges(voter, owner)).count());
+    let mut owners = record.nodes.keys().filter(is_owner).filter(|node| *node != new && is_present(cluster, node));
+    !record.has_leases() || (is_majority(present().count()) && owners.all(keeps_lease))
+}
+
+fn is_present(cluster: &Cluster, node: &NodeName) -> bool {
+    node == cluster.local() || cluster.members().is_alive(node)
 }
 
 /// Peers that take part in our epoch without a vote and are heard, by their newest heartbeat.
