@@ -200,9 +200,9 @@ pub const TIEBREAKER_LEASE_MIN: Duration = Duration::from_millis(400);
 /// Between two tries whether the disk of a tiebreaker works, while nothing is claimed.
 pub const TIEBREAKER_TRY: Duration = Duration::from_secs(5);
 
-/// How often a claim on a disk is looked at while it is wanted: an answer lasts a lease, and one may be slow.
-pub fn tiebreaker_every(timing: &Timing) -> Duration {
-    timing.lease() / 4
+/// Returns the interval at which a wanted disk lock is read. Each result is valid for `lease`, and a read may be slow.
+pub fn tiebreaker_every(lease: Duration) -> Duration {
+    lease / 4
 }
 
 /// The least `timeout fence` with which a pill proves anything of a machine with that watchdog.

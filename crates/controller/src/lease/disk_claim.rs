@@ -355,7 +355,6 @@ impl Lease {
         now: Timestamp,
         other_is_off: bool,
     ) {
-        let timing = cluster.config().cluster.timing;
         let order = match (cluster.config().cluster.tiebreaker_disk.clone(), cluster.peer()) {
             (Some(device), Some(other)) => {
                 let want = self.claim_wanted(cluster, resources, now, &other, other_is_off);
@@ -369,8 +368,11 @@ impl Lease {
                     ClaimWant::Rest => same && self.disk_claim.holder() == Some(ClaimHolder::Nobody),
                     ClaimWant::Hold { .. } => false,
                 };
-                let every =
-                    if settled { hearth_config::TIEBREAKER_TRY } else { hearth_config::tiebreaker_every(&timing) };
+                let every = if settled {
+                    hearth_config::TIEBREAKER_TRY
+                } else {
+                    hearth_config::tiebreaker_every(cluster.lease())
+                };
                 Some(TiebreakerOrder { number, device, other, want, every })
             }
             _ => None,
