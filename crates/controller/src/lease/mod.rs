@@ -354,6 +354,8 @@ impl Lease {
         });
         if listened && !hears_another_line(cluster) {
             self.doubts = cluster.any_refused_words(now).is_some();
+            // The peer may have raised its deadtime meanwhile, so the addresses are probed before they answer again.
+            self.returns_alone |= cluster.only_other().is_some();
             self.resume(cluster, fx, now, "no heartbeat arrived from another node within deadtime");
         }
         self.doubts = self.doubts && cluster.any_refused_words(now).is_some();
