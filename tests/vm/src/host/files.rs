@@ -6,6 +6,8 @@ use super::event::{NAMES, Who};
 
 /// The watchdog's timeout.
 pub const WATCHDOG_S: u64 = 6;
+/// The time after which the peers count a node as reset: twice the timeout, because the kernel may ping the device once more.
+pub const RESET_S: u64 = 2 * WATCHDOG_S;
 /// What `self_fence` leaves to stop in.
 pub const SELF_FENCE_S: u64 = 8;
 /// The deadtime: software emulation on a busy machine stands still for a second now and then.

@@ -1,7 +1,7 @@
 //! What must come of a scene, from what was seen.
 
 use super::event::{Event, NAMES, What, Who};
-use super::files::{DEADTIME_S, FENCE_S, WATCHDOG_S};
+use super::files::{DEADTIME_S, FENCE_S, RESET_S, WATCHDOG_S};
 use super::stage::Stage;
 use anyhow::{bail, ensure};
 use std::ops::RangeInclusive;
@@ -80,9 +80,9 @@ pub fn proven(stage: &mut Stage, row: &mut Row) -> anyhow::Result<()> {
     let (_, mounted) = stage.until("the other one mounts it", LIMIT, |judge, _| judge.mounted(Some(other), at))?;
     stage.until("the other one writes", LIMIT, |judge, _| judge.has_written(other, mounted).then_some(()))?;
     row.mounted = Some((other, mounted - at));
-    let least = Duration::from_secs(WATCHDOG_S + 1);
+    let least = Duration::from_secs(RESET_S + 1);
     ensure!(mounted - at >= least, "it was mounted after {:?}, when nothing was proven", mounted - at);
-    let most = Duration::from_secs(DEADTIME_S + WATCHDOG_S) * 21 / 20 + Duration::from_secs(1) + 2 * LATE;
+    let most = Duration::from_secs(DEADTIME_S + RESET_S) * 21 / 20 + Duration::from_secs(1) + 2 * LATE;
     row.check_time("the failover", mounted - at, least..=most);
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! What befalls the owner in each scene, and what must come of it.
 
 use crate::host::event::{Event, What};
-use crate::host::files::{DEADTIME_S, INITDEAD_S, PILL_S, SELF_FENCE_S, Setup, WATCHDOG_S};
+use crate::host::files::{DEADTIME_S, INITDEAD_S, PILL_S, RESET_S, SELF_FENCE_S, Setup, WATCHDOG_S};
 use crate::host::outcome::{
     LATE, LIMIT, Row, fenced, find, order, proven, reset, unasked, unharmed, uninterrupted, untouched,
 };
@@ -335,10 +335,12 @@ pub(super) fn power_cut_beside_a_pill(stage: &mut Stage, row: &mut Row) -> anyho
     let (_, mounted) = stage.until("the other one mounts it", LIMIT, |judge, _| judge.mounted(Some(other), at))?;
     row.mounted = Some((other, mounted - at));
     stage.until("the other one writes", LIMIT, |judge, _| judge.has_written(other, mounted).then_some(()))?;
-    let least = Duration::from_secs(DEADTIME_S + WATCHDOG_S);
+    let least = Duration::from_secs(DEADTIME_S + RESET_S);
     ensure!(mounted - at >= least, "it was mounted after {:?}, when nothing was proven", mounted - at);
     // The turn of the one that has nothing comes second (R-PAIR-2).
-    let most = Duration::from_secs(2 * DEADTIME_S + 2 * PILL_S) + 2 * LATE;
+    // `timeout fence` includes the watchdog's timeout once, and the proof waits for it twice.
+    let fence = Duration::from_secs(PILL_S) + Duration::from_secs(RESET_S - WATCHDOG_S) * 21 / 20;
+    let most = 2 * (Duration::from_secs(DEADTIME_S) + fence + LATE);
     row.check_time("the failover", mounted - at, least..=most);
     stage.machines[row.owner].power_on()
 }
