@@ -33,10 +33,10 @@ impl Checker for Adoption {
             Seen::Act(Act::Start(_) | Act::Kill(_)) => {}
             Seen::Act(_) => self.found.clear(),
             Seen::OpStarted { node, action: action @ (OpAction::Start | OpAction::Stop), spec } => {
-                // The cluster continues without a node whose daemon is late.
+                // The ordinary rules apply when a daemon is late, or absent for most of a lease.
                 let is_late = |machine: &Machine| {
-                    let deadtime = site.layout.timing.deadtime;
-                    machine.run == 0 || machine.absent_since.is_some_and(|since| site.now.since(since) >= deadtime)
+                    let limit = site.layout.timing.lease() / 2;
+                    machine.run == 0 || machine.absent_since.is_some_and(|since| site.now.since(since) >= limit)
                 };
                 if site.machines.iter().any(is_late) {
                     self.found.clear();

@@ -10,6 +10,9 @@ pub fn unwell(site: &Site) -> Option<String> {
     if let Some(node) = site.nodes().find(|node| site.machines[*node].switching > 0) {
         return Some(format!("{} is still to be switched off, or to boot", site.name(node)));
     }
+    if site.now < site.slow_fence_ends_at {
+        return Some("a power switch has not answered yet".to_owned());
+    }
     let all = site.all();
     let core: Vec<usize> = all.iter().copied().filter(|node| site.machines[*node].powered).collect();
     let whole = core.len() == all.len();

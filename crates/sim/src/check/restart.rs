@@ -159,7 +159,7 @@ fn is_healthy(site: &Site, node: usize) -> bool {
     let paths = machine.pingable && machine.slot.path == PathMode::Works && !machine.carrier.contains(&false);
     // In a split, this node may be on the side that must give way.
     let mut peers = site.nodes().filter(|peer| *peer != node && site.machines[*peer].awake());
-    is_fit(site, node) && agents && paths && peers.all(|peer| site.together(node, peer))
+    is_fit(site, node) && !site.is_leaving(node) && agents && paths && peers.all(|peer| site.together(node, peer))
 }
 
 /// Returns true if a check or the provider of a group fails on a node, or a command is moving the group away.

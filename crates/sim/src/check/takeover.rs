@@ -39,6 +39,11 @@ impl Checker for Takeover {
                     self.doubts.retain(|doubt| doubt.given_up != lost);
                 }
             }
+            // The permit from before the restart still applies (R-MEM-8).
+            Seen::Event { node, event } if event.name == "resumed-alone" => {
+                self.given_up.extend(site.nodes().filter(|other| other != node).map(|other| (other, site.now)));
+                self.doubts.retain(|doubt| doubt.given_up == *node);
+            }
             Seen::OpStarted { node, action: OpAction::Start, spec } => {
                 let starts = self.started.entry(spec.id.clone()).or_default();
                 for (other, at) in starts.iter().filter(|(other, _)| *other != node) {

@@ -3,7 +3,7 @@
 //! Who knows what a disk has forgotten must be there when it comes back: what nobody there knows, nobody can recognise
 //! (R-LEDGER-3). Of two every decision needs both, so that there it may also be done at any moment.
 
-use crate::act::Act;
+use crate::act::{Act, SwitchMode};
 use crate::disk::DiskMode;
 use crate::layout::{Layout, ms};
 use crate::rng::Rng;
@@ -109,8 +109,10 @@ fn calm(layout: &Layout, before: &[Step]) -> Vec<Step> {
         acts.extend([Act::Kill(node), Act::Start(node)]);
     }
     let mut steps: Vec<Step> = acts.into_iter().map(|act| step(act, ms(0))).collect();
+    // A slow switch could otherwise restart the only node that can detect the restore.
+    let has_slow_switch = before.iter().any(|step| matches!(step.act, Act::Switch(_, SwitchMode::Slow)));
     if let Some(last) = steps.last_mut() {
-        last.then = ms(2500);
+        last.then = if has_slow_switch { ms(7500) } else { ms(2500) };
     }
     steps
 }

@@ -36,8 +36,13 @@ pub(super) fn check(site: &Site, open: &mut Open) {
         let others: Vec<usize> =
             site.nodes().filter(|node| *node != owner && !has_failures && is_candidate(site, group, *node)).collect();
         check_preferences(site, record, group, (owner, &others), open);
-        check_provider(site, group, (owner, &others), open);
+        check_provider(site, group, (owner, if has_attributes(record) { &others } else { &[] }), open);
     }
+}
+
+/// Returns true if the protocol version in use lets the DC see the results of checks and providers.
+fn has_attributes(record: &Record) -> bool {
+    record.wire_version >= ATTRIBUTES_FROM
 }
 
 /// Returns true if nothing speaks against running a group on a node.
@@ -67,8 +72,7 @@ fn check_preferences(site: &Site, record: &Record, group: &GroupSpec, nodes: (us
     }
     // An operator's move overrides the checks that were already failing.
     let is_better = |node: &usize| reaches(*node) >= reaches(owner) && passed(*node) > passed(owner);
-    let are_checks_shared = record.wire_version >= ATTRIBUTES_FROM;
-    if are_checks_shared && !record.placements.contains_key(&group.id) && others.iter().any(is_better) {
+    if has_attributes(record) && !record.placements.contains_key(&group.id) && others.iter().any(is_better) {
         open.push((format!("prefers: {} stays on {name}, where its check fails", group.id), MOVED_WITHIN));
     }
 }

@@ -46,3 +46,24 @@ fn a_standby_that_is_ended_at_once_is_never_answered() {
 fn a_removed_hook_is_not_stopped_while_its_node_waits_to_join() {
     assert_passes(&draw(9_105_326, None));
 }
+
+#[test]
+fn an_owner_loses_its_lease_when_two_nodes_return_together() {
+    assert_passes(&draw_sparse(9_303_679, None));
+}
+
+#[test]
+fn a_database_is_started_while_a_late_node_without_a_vote_is_adopting_it() {
+    assert_passes(&draw(9_304_199, None));
+}
+
+#[test]
+fn the_disk_lock_is_read_too_rarely_for_a_lease_that_the_peer_has_shortened() {
+    assert_passes(&draw(9_310_611, None));
+}
+
+/// The peer has raised its deadtime and is frozen. The address has just been adopted, so it has no lifetime that could expire.
+#[test]
+fn a_thawed_node_resumes_an_address_that_its_peer_still_answers_for() {
+    assert_passes(&draw(9_305_091, None));
+}
