@@ -114,7 +114,8 @@ impl Cluster {
     pub(crate) fn adoption_step(&self, record: &Record, group: &GroupSpec, node: &NodeName) -> Option<Step> {
         let assigned = record.assignments.get(&group.id).map(|assignment| &assignment.node);
         let mut found = group.resources.iter().filter(|member| is_found(record, member, node)).peekable();
-        if assigned == Some(node) || found.peek().is_none() || !self.is_managed_on(record, group, node) {
+        let may_own = !record.model.is_witness(node) && self.is_managed_on(record, group, node);
+        if assigned == Some(node) || found.peek().is_none() || !may_own {
             return None;
         }
         let mut step = Step::Assign;

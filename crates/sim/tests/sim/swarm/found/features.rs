@@ -1,5 +1,6 @@
 //! Seeds with features that have shown a fault of the daemon.
 
+use super::with_story;
 use hearth_sim::swarm::{Run, draw, draw_sparse, judge};
 
 #[track_caller]
@@ -35,6 +36,17 @@ fn the_anycast_address_of_the_previous_daemon_outlasts_standby_and_shutdown() {
 #[test]
 fn a_group_is_adopted_again_and_again_during_a_shutdown() {
     assert_passes(&draw(9_109_504, None));
+}
+
+#[test]
+fn a_group_is_adopted_again_and_again_on_a_witness() {
+    let story = "adopt b
+         start c
+         start a
+         start b
+         by-hand b web
+         run 1s";
+    assert_passes(&with_story(draw(9_404_204, None), story));
 }
 
 #[test]
