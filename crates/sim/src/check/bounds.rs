@@ -1,6 +1,7 @@
 //! Everything is bounded: outputs of one input, inputs of a second, the state on disk, deadlines at one moment.
 
 use super::{Blame, Checker, Seen};
+use crate::act::Act;
 use crate::layout::ms;
 use crate::site::Site;
 use hearth_types::Timestamp;
@@ -48,6 +49,8 @@ pub struct Bounds {
     spins: Paces,
     inputs: Paces,
     writes: Paces,
+    /// The time of the last thaw. The packets of a whole freeze arrive at that moment.
+    thawed_at: Option<Timestamp>,
 }
 
 /// Counts one more; the number within this second.
@@ -77,8 +80,10 @@ impl Checker for Bounds {
 
     fn see(&mut self, site: &Site, seen: &Seen<'_>, blame: &mut Blame<'_>) {
         match seen {
+            Seen::Act(Act::Thaw(_) | Act::Resume(_)) => self.thawed_at = Some(site.now),
             Seen::Outputs { node, count, writes } => {
-                let inputs = in_this_second(&mut self.inputs, site.now, *node);
+                let is_backlog = self.thawed_at == Some(site.now);
+                let inputs = if is_backlog { 0 } else { in_this_second(&mut self.inputs, site.now, *node) };
                 let nodes = site.machines.len() as u32;
                 let oftener = (ms(50).as_micros() / site.layout.timing.keepalive.as_micros().max(1)).max(1) as u32;
                 let groups = site.layout.variants.iter().map(Vec::len).max().unwrap_or(0) as u32;

@@ -63,9 +63,8 @@ impl Checker for Restart {
             }
             // A new daemon gets the disk lock only after deadtime. If its peer is absent, its lease ends before that.
             Seen::Event { node, event } if event.name == "started" && site.layout.tiebreaker_disk => {
-                if site.nodes().any(|peer| !site.machines[peer].awake() && peer != *node) {
-                    self.disturbed_at.insert(*node, site.now);
-                }
+                let is_alone = site.nodes().any(|peer| peer != *node && !site.machines[peer].awake());
+                self.disturbed_at.extend(is_alone.then_some((*node, site.now)));
             }
             Seen::Deadline { .. } if site.now >= self.next_at => self.sample(site),
             Seen::OpStarted { node, action: OpAction::Stop, spec } if site.machines[*node].kernel.runs(&spec.id) => {

@@ -61,3 +61,11 @@ fn a_standby_is_still_lost_when_diverged_states_meet() {
     let gaps = judge(&draw(1136, None), None).known_gaps;
     assert!(gaps.iter().any(|gap| gap.text.starts_with("standby:")), "{gaps:?}");
 }
+
+/// An adopting node of three loses its state after the epoch was founded. It cannot rejoin while it keeps what it has found, and
+/// the cluster starts nothing while it waits for that node.
+#[test]
+fn an_adopting_node_that_loses_its_state_still_blocks_the_first_start() {
+    let complaints = judge(&draw(9_404_204, None), None).complaints;
+    assert!(complaints.iter().any(|it| it.checker == "liveness"), "{complaints:?}");
+}
