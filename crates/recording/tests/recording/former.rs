@@ -41,12 +41,13 @@ const ELSEWHERE: [(&str, &str, &str); 2] =
     [("alone", "peer_addresses", "cluster"), ("keeping", "announce_burst", "fx")];
 
 /// What 0.1.0 did not have.
-const NEW: [&str; 13] = [
+const NEW: [&str; 14] = [
     "cluster boot_wall_ms",
     "cluster counted_before",
     "cluster failed_at",
     "cluster heard_from",
     "cluster lease_bounds",
+    "dc configured",
     "dc placements",
     "dc plans",
     "dc stop_reasons",
@@ -89,7 +90,10 @@ fn a_checkpoint_of_0_1_0_makes_the_same_node() {
         let resumed = resume(&as_0_1_0_wrote(controller, held, used_on)).unwrap_or_else(|why| panic!("{why}"));
         let mut wanted = state(controller).expect("at rest");
         wanted["fencing"]["right"] = serde_json::from_str(right).expect("JSON");
-        wanted["dc"].as_object_mut().expect("a struct").remove("stop_reasons");
+        wanted["dc"]
+            .as_object_mut()
+            .expect("a struct")
+            .retain(|name, _| !["configured", "stop_reasons"].contains(&name.as_str()));
         let resumed = state(&resumed).expect("at rest");
         // The planner's budgets begin anew.
         wanted["dc"]["plans"] = resumed["dc"]["plans"].clone();
