@@ -21,8 +21,9 @@ const ROUTER: &str = "router id 10.77.0.1;
     protocol bgp a from node { neighbor 10.1.1.2 as 65001; default bgp_local_pref 200; }
     protocol bgp b from node { neighbor 10.1.2.2 as 65001; }";
 const START_BIRD: &str = "bird -c /mnt/routing.conf -s /run/bird.ctl";
-const START_FRR: &str = "mount -t tmpfs tmpfs /var/tmp && install -d -o frr -g frr /run/frr &&
-    for daemon in zebra bfdd bgpd; do /usr/lib/frr/$daemon -d -f /dev/null -P 0 >/dev/null 2>&1 || exit; done &&
+/// FRR writes to /var/tmp. Only its daemons get a private one, because the programs under test may be below that directory.
+const START_FRR: &str = "install -d -o frr -g frr /run/frr && unshare --mount sh -c 'mount -t tmpfs tmpfs /var/tmp &&
+    for daemon in zebra bfdd bgpd; do /usr/lib/frr/$daemon -d -f /dev/null -P 0 >/dev/null 2>&1 || exit; done' &&
     vtysh -f /mnt/routing.conf";
 
 fn sh(space: &Space, script: &str) -> String {
