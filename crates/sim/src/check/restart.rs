@@ -176,7 +176,7 @@ fn record_of(site: &Site, node: usize) -> Option<&Record> {
 }
 
 /// Returns true if the node is the only voter, and so has no lease that could expire.
-fn is_sole_voter(site: &Site, node: usize) -> bool {
+pub(super) fn is_sole_voter(site: &Site, node: usize) -> bool {
     record_of(site, node).is_some_and(|record| record.voters.len() == 1)
 }
 

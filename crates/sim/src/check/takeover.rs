@@ -1,5 +1,6 @@
 //! Section 8, 2: a takeover comes only after a confirmed stop, a fence, a permit or proof by time.
 
+use super::restart::is_sole_voter;
 use super::{Blame, Checker, Seen};
 use crate::layout::ms;
 use crate::site::Site;
@@ -39,8 +40,10 @@ impl Checker for Takeover {
                     self.doubts.retain(|doubt| doubt.given_up != lost);
                 }
             }
-            // The permit from before the restart still applies (R-MEM-8).
-            Seen::Event { node, event } if event.name == "resumed-alone" => {
+            // A stored permit still applies after a restart (R-MEM-8), even if the daemon died before it could report it.
+            Seen::Event { node, event }
+                if ["started", "resumed-alone"].contains(&&*event.name) && is_sole_voter(site, *node) =>
+            {
                 self.given_up.extend(site.nodes().filter(|other| other != node).map(|other| (other, site.now)));
                 self.doubts.retain(|doubt| doubt.given_up == *node);
             }
