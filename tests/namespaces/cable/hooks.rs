@@ -84,7 +84,7 @@ fn the_hook_of_a_removed_group_is_told_to_stop() {
     ["a", "b"].into_iter().for_each(|node| await_calls(&bench, node, "x:mail:STOP"));
 }
 
-/// Harm: the owner's hook stays MASTER, or is told BACKUP, because the peer's files have removed the group before its own.
+/// Harm: the owner's hook stays MASTER, or gets BACKUP, because the peer's files have removed the group before its own.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn the_hook_of_a_group_that_the_peer_removes_is_told_to_stop() {

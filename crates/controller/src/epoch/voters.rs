@@ -37,7 +37,7 @@ fn would_carry(cluster: &Cluster, record: &Record, new: &NodeName, gone: Option<
 
     let is_local = |voter: &Voter| voter.name == *cluster.local();
     let present = || remaining.iter().filter(|voter| is_local(voter) || cluster.voter_heartbeat(voter).is_some());
-    // A voter that has just restarted is heard before it acknowledges anybody.
+    // The first heartbeats of a restarted voter acknowledge nobody.
     let acknowledges = |voter: &Voter, owner: &NodeName| {
         let mut reports = cluster.voter_heartbeat(voter).into_iter().flat_map(|heartbeat| &heartbeat.peers);
         is_local(voter) || voter.name == *owner || reports.any(|it| it.node == *owner && it.vouch.is_some())
