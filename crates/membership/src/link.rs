@@ -48,7 +48,7 @@ impl PeerLink {
     pub(crate) fn heard(&mut self, at: Timestamp, sequence: u64, keepalive: Duration) -> bool {
         if self.received == 0 {
             self.first = sequence;
-        } else if self.last_heard_at > Timestamp::ZERO && sequence == self.newest + 1 {
+        } else if self.last_heard_at > Timestamp::ZERO && sequence.checked_sub(1) == Some(self.newest) {
             let spacing = at.since(self.last_heard_at).as_micros() as u64;
             let deviation = spacing.abs_diff(keepalive.as_micros() as u64);
             self.jitter_us = smooth(self.jitter_us, deviation);
@@ -91,11 +91,12 @@ impl PeerLink {
 
     /// Packets of this incarnation that did not arrive since the link came up, in thousandths.
     pub fn loss_permille(&self) -> u32 {
-        let expected = self.newest.saturating_sub(self.first) + 1;
-        if self.received == 0 || expected <= self.received {
+        // The peer chooses the sequence numbers, so the product may not fit 64 bits.
+        let (expected, received) = (u128::from(self.newest.saturating_sub(self.first)) + 1, u128::from(self.received));
+        if received == 0 || expected <= received {
             return 0;
         }
-        ((expected - self.received) * 1000 / expected) as u32
+        ((expected - received) * 1000 / expected) as u32
     }
 }
 
@@ -106,6 +107,15 @@ fn smooth(mean: u64, sample: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_largest_sequence_number_causes_no_overflow() {
+        let mut link = PeerLink::new();
+        for sequence in [0, 1, 2, u64::MAX, 3] {
+            link.heard(Timestamp(1), sequence, Duration::from_millis(200));
+        }
+        assert_eq!(link.loss_permille(), 999);
+    }
 
     /// Harm: status says of a cable that was put back that it loses half of all packets.
     #[test]
