@@ -174,5 +174,5 @@ end() {
         ip netns del "$name"
     done
     umount "$LAB"/*/root 2>/dev/null || true
-    umount "$LAB" && rmdir "$LAB"
+    umount --lazy "$LAB" && rmdir "$LAB"
 }
