@@ -82,7 +82,7 @@ fn outdate_standby(pair: &mut Pair) -> anyhow::Result<()> {
 
     let began = pair.cut_power_and_wait_for_fencing(owner)?;
     pair.wait_until("the standby is banned from promotion", TIMEOUT, |pair| {
-        pair.run(standby, "hearth why copies:promoted | grep 'not to run it'")
+        pair.run(standby, "hearth why copies:promoted | grep 'resources.crm excludes'")
     })?;
     // Collects the writes that were reported while the last command ran.
     pair.stage.watch(Duration::from_millis(100))?;
