@@ -33,7 +33,7 @@ impl Checker for Adoption {
             Seen::Act(Act::Start(_) | Act::Kill(_)) => {}
             Seen::Act(_) => self.found.clear(),
             Seen::OpStarted { node, action: action @ (OpAction::Start | OpAction::Stop), spec } => {
-                // The ordinary rules apply when a daemon is late, or absent for most of a lease.
+                // The ordinary rules apply when a daemon is late, or absent for half a lease.
                 let is_late = |machine: &Machine| {
                     let limit = site.layout.timing.lease() / 2;
                     machine.run == 0 || machine.absent_since.is_some_and(|since| site.now.since(since) >= limit)
