@@ -193,7 +193,7 @@ pub enum Entry {
         /// The digest of that configuration. The entry is refused if another one is in force.
         digest: u64,
         /// The graph.
-        source: hearth_graph::Source,
+        source: hearth_codec::Source,
     },
     /// A node takes part under its next admission (R-JOIN-3). Nothing is assigned to it before its probes are reported.
     Admit {

@@ -1,6 +1,7 @@
 //! The agreed resource graph, and the actions that the cluster state lets other nodes expect.
 
-use hearth_graph::{Action, AgreedGraph, Source};
+use hearth_codec::{AgreedGraph, Source};
+use hearth_model::graph::Action;
 use hearth_types::{NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Deref;
-use hearth_graph::{Vertex, vertex_name};
+use hearth_model::graph::{Vertex, vertex_name};
 use hearth_types::{GroupId, GroupSpec, ResourceId, ResourceModel, ResourceSpec, copy_name, promoted_name};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

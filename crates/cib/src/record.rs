@@ -247,7 +247,7 @@ pub struct Record {
     pub overrides: crate::Overrides,
     /// The constraints, orders and operations that belong to `model`. `None` before wire version 6, and for haresources alone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub graph: Option<hearth_graph::AgreedGraph>,
+    pub graph: Option<hearth_codec::AgreedGraph>,
     /// The outlooks of instances that are ordered across nodes.
     #[serde(default, skip_serializing_if = "Table::is_empty", with = "list")]
     pub outlooks: Table<(ResourceId, NodeName), crate::Outlook>,

@@ -8,7 +8,7 @@ use alloc::vec::Vec;
 use core::net::IpAddr;
 use core::ops::Range;
 use core::time::Duration;
-use hearth_graph::NodeCheck;
+use hearth_model::graph::NodeCheck;
 use hearth_types::{AddressSpec, GroupId, GroupSpec, ResourceId};
 use serde::{Deserialize, Serialize};
 

@@ -7,7 +7,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
-use hearth_placement::definitions;
+use hearth_crm::definitions;
 use hearth_types::{ResourceKind, ResourceSpec, plain_name};
 
 /// Warnings about good files, for whoever is about to use them: what is not protected, and what Heartbeat did otherwise.

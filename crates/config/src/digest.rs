@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::time::Duration;
-use hearth_placement::Rules;
+use hearth_model::Rules;
 use hearth_types::{AutoFailback, GroupSpec, NodeName, OnStopFail, ResourceKind, ResourceModel, ResourceSpec};
 
 /// FNV-1a over fields that each say their own length, so that it means the same in every version.

@@ -28,7 +28,7 @@ pub use builtin::{has_virtual_mac_script, is_built_in, is_site_script};
 use core::net::IpAddr;
 use core::ops::Range;
 use core::time::Duration;
-use hearth_placement::Meta;
+use hearth_model::Meta;
 use hearth_types::{
     AgentClass, GroupId, GroupSpec, MountPolicy, NodeName, OnStopFail, OpTimeouts, ResourceId, ResourceKind,
     ResourceSpec, ScriptName, VirtualMac,
@@ -345,7 +345,7 @@ impl<'a> Reader<'a> {
         if strange::is_comment(part) {
             return wrong.help("a comment begins with `#`");
         }
-        if hearth_placement::is_keyword(part) {
+        if hearth_crm::is_keyword(part) {
             return wrong.help("crm syntax belongs in resources.crm");
         }
         let wrong = wrong.help(format!("nodes in ha.cf: {known}"));

@@ -64,8 +64,8 @@ pub use source::*;
 pub use transition::{Bridge, bridge};
 pub use value::*;
 
-pub use hearth_graph::Graph;
-pub use hearth_placement::Rules;
+pub use hearth_model::Rules;
+pub use hearth_model::graph::Graph;
 use hearth_types::ResourceModel;
 use report::Report;
 
@@ -75,7 +75,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     let mut main = Report::new(FileKind::HaCf);
     let mut file = ha_cf::parse(sources, environment, &mut main);
     let mut devices = Report::new(FileKind::Crm);
-    let model = sources.crm.as_ref().map(|text| crm::parse(text, environment, &mut file, &mut devices));
+    let models = sources.crm.as_ref().map(|text| crm::parse(text, environment, &mut file, &mut devices));
     if sources.ha_cf.is_some() {
         checks::check(&mut file, &mut main);
     }
@@ -92,13 +92,12 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     }
     let mut rules = Rules::default();
     let crm = sources.crm.as_deref().filter(|text| crm::runs_something(text));
-    if let Some((text, model)) = crm.zip(model) {
+    if let Some((text, models)) = crm.zip(models) {
         let mut reader =
             haresources::Reader::new(text, sources, who, &file.defaults, environment, &mut mounts, &mut devices);
         reader.continue_after(&groups);
-        crm::resources(text, &model, who, reader, &mut groups);
-        // `model` lacks the fence devices, which count when resources are balanced.
-        rules = Rules::new(hearth_placement::read(text).0, crm_digest(text));
+        crm::resources(text, &models.resources, who, reader, &mut groups);
+        rules = Rules::new(models.with_devices, crm_digest(text));
     }
     tuning::unchecked(&mut groups, &file.unchecked, sources.haresources.as_deref().unwrap_or(""), &mut main);
     addressing.without_reset = addressing::without_reset(&file.reset_clients, &groups, &mut main);

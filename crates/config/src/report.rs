@@ -131,13 +131,13 @@ pub(crate) fn note(code: &'static str, span: impl Into<Option<Range<usize>>>, ti
 /// Returns the warning about something that is refused, but with which the daemon must still start.
 pub(crate) fn refusal(span: Range<usize>, title: impl ToString) -> Complaint {
     let label = "hearthd starts, but changes to this file are refused until this is fixed";
-    warning(hearth_placement::UNSUPPORTED_OPTION, span, title).label(label)
+    warning(hearth_crm::UNSUPPORTED_OPTION, span, title).label(label)
 }
 
 impl Complaint {
     /// Returns true if this warning lets the daemon start, but forbids a change of resources.crm that leaves its cause in place.
     pub fn blocks_changes(&self) -> bool {
-        self.level == Level::Warning && hearth_placement::allows_start(self.code)
+        self.level == Level::Warning && hearth_crm::allows_start(self.code)
     }
 
     pub(crate) fn label(mut self, text: impl ToString) -> Self {

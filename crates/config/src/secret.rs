@@ -17,7 +17,8 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::IpAddr;
 use core::ops::Range;
-use hearth_placement::{Name, definitions, is_keyword};
+use hearth_crm::{definitions, is_keyword};
+use hearth_model::Name;
 
 /// Parameters of fence devices that are no secret. Of all others only the name is shown.
 const OPEN: &[&str] = &[

@@ -2,7 +2,7 @@
 
 use crate::report::{Report, error, note, warning};
 use alloc::format;
-use hearth_graph::Source;
+use hearth_codec::Source;
 use hearth_types::{GroupSpec, NodeName, ResourceSpec};
 use serde::Serialize;
 

@@ -9,7 +9,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use core::ops::Range;
-use hearth_placement::Model;
+use hearth_model::Model;
 use hearth_types::{GroupSpec, ResourceKind, ResourceSpec};
 
 /// Applies the `stateless` lines of ha.cf.

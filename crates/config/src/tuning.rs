@@ -10,7 +10,7 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
-use hearth_graph::NodeChecks;
+use hearth_model::graph::NodeChecks;
 use hearth_types::GroupSpec;
 
 /// The largest `rise` and `fall`.

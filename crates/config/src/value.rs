@@ -8,7 +8,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use core::time::Duration;
-use hearth_placement::Rules;
+use hearth_model::Rules;
 use hearth_types::{FailurePolicy, NodeName, ResourceModel};
 use serde::{Deserialize, Serialize};
 
@@ -25,11 +25,11 @@ pub struct Config {
     #[serde(default, skip_serializing_if = "Rules::is_empty")]
     pub rules: Rules,
     /// The order edges, management modes and operations of resources.crm.
-    #[serde(default, skip_serializing_if = "hearth_graph::Graph::is_default")]
-    pub graph: hearth_graph::Graph,
+    #[serde(default, skip_serializing_if = "hearth_model::graph::Graph::is_default")]
+    pub graph: hearth_model::graph::Graph,
     /// The form in which the cluster state stores `rules`, `graph` and the failure settings of resources.crm.
-    #[serde(default, skip_serializing_if = "hearth_graph::Source::is_empty")]
-    pub source: hearth_graph::Source,
+    #[serde(default, skip_serializing_if = "hearth_codec::Source::is_empty")]
+    pub source: hearth_codec::Source,
     /// What follows when something fails while it runs.
     #[serde(default, skip_serializing_if = "FailurePolicy::is_empty")]
     pub failing: FailurePolicy,

@@ -10,7 +10,7 @@ use core::time::Duration;
 use hearth_cib::{AttributeChange, Entry, Holder, Record, Rejection, Report};
 use hearth_config::Config;
 use hearth_executor::{Executor, ExecutorInput, ExecutorOutput, Rights};
-use hearth_graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
+use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
 use hearth_scheduler::{Alive, Course};
 use hearth_types::{
     Incarnation, Index, NodeName, OnFail, OpAction, OpRequest, OpResult, ResourceId, ResourceSpec, Timestamp,
@@ -191,7 +191,10 @@ impl<'a> Cluster<'a> {
         for node in self.record.node_order.clone() {
             let checks = graph.checks().values().flatten().map(|check| check.attribute.clone());
             let new: BTreeSet<String> = checks.filter(|name| self.record.attribute(&node, name).is_none()).collect();
-            self.set_attributes(&node, new.into_iter().map(|name| (name, hearth_graph::NodeCheck::value(Ok(())))));
+            self.set_attributes(
+                &node,
+                new.into_iter().map(|name| (name, hearth_model::graph::NodeCheck::value(Ok(())))),
+            );
         }
     }
 

@@ -20,7 +20,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use hearth_cib::{Entry, Record, Rejection};
 use hearth_config::Config;
-use hearth_placement::Rules;
+use hearth_model::Rules;
 use hearth_scheduler::Alive;
 use hearth_types::{
     EpochName, FailurePolicy, Incarnation, NEWEST_WIRE_VERSION, NodeIdentity, NodeName, OpAction, OpRequest,

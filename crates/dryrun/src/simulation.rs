@@ -10,7 +10,9 @@ use core::fmt;
 use core::time::Duration;
 use hearth_cib::Entry;
 use hearth_config::{failure_policy, fits_cluster_state, placeholder_groups};
-use hearth_placement::{Model, Role, Rules, Unit, Why, assumed_attributes};
+use hearth_crm::assumed_attributes;
+use hearth_model::{Model, Role, Rules, Unit};
+use hearth_scheduler::score::Why;
 use hearth_scheduler::{places, scores};
 use hearth_types::{GroupSpec, NodeName, OnFail, OpAction, ResourceModel, ResourceSpec};
 

@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use alloc::{format, vec};
 use hearth_cib::Record;
-use hearth_graph::{Action, Edge, Strength, Vertex, vertex_name};
+use hearth_model::graph::{Action, Edge, Strength, Vertex, vertex_name};
 use hearth_types::{NodeName, OpAction, ResourceId, copy_name};
 
 use crate::Executor;

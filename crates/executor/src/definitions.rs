@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use hearth_cib::Record;
-use hearth_graph::{Graph, vertex_name};
+use hearth_model::graph::{Graph, vertex_name};
 use hearth_types::{GroupId, Incarnation, NodeName, ResourceId, ResourceSpec};
 
 use crate::changes::same_thing;

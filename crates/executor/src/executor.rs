@@ -6,7 +6,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use hearth_cib::{MemberState, Record};
-use hearth_graph::Graph;
+use hearth_model::graph::Graph;
 use hearth_types::{
     Admission, AssignmentId, EpochName, FailurePolicy, GroupId, Incarnation, NodeName, OpAction, OpId, ResourceId,
     Timestamp,
@@ -333,7 +333,7 @@ impl Executor {
             self.try_stops_anew(record);
         }
         let has_new_graph = self.activate_graph(record.digest);
-        let attribute = record.attribute(&self.local, hearth_graph::MAINTENANCE_ATTRIBUTE);
+        let attribute = record.attribute(&self.local, hearth_model::graph::MAINTENANCE_ATTRIBUTE);
         self.node_in_maintenance = self.graph.is_node_in_maintenance(&self.local, attribute);
         if !same_line || has_new_graph || !self.follow(record) {
             self.record = Some(record.clone());

@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
 use hearth_cib::{Record, ReportKind};
-use hearth_graph::Graph;
+use hearth_model::graph::Graph;
 use hearth_types::{
     AssignmentId, FailurePolicy, GroupId, Incarnation, NodeName, OpAction, OpId, OpRequest, OpResult, ResourceId,
     ResourceSpec, Timestamp,

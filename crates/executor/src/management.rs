@@ -3,7 +3,7 @@
 use alloc::format;
 use alloc::vec::Vec;
 use hearth_cib::ReportKind;
-use hearth_graph::Management;
+use hearth_model::graph::Management;
 use hearth_types::{MultipleActive, OnFail, OpAction, OpOutcome, ResourceId};
 
 use crate::executor::note;

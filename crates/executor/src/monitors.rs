@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 use core::time::Duration;
-use hearth_graph::Operation;
+use hearth_model::graph::Operation;
 use hearth_types::{OpAction, ResourceId, Timestamp};
 
 use crate::local::{Local, State};
@@ -50,7 +50,7 @@ impl Executor {
 
     /// Returns true if the configuration forbids any recurring call of a resource's agent.
     pub(crate) fn is_unmonitored(&self, id: &ResourceId) -> bool {
-        self.resources.get(id).is_some_and(|it| self.management(it) == hearth_graph::Management::Maintenance)
+        self.resources.get(id).is_some_and(|it| self.management(it) == hearth_model::graph::Management::Maintenance)
     }
 }
 

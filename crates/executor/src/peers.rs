@@ -6,7 +6,7 @@
 
 use alloc::format;
 use hearth_cib::{OVERRIDES_FROM, Outlook, Record, ReportKind};
-use hearth_graph::{Action, Edge, Management, Vertex};
+use hearth_model::graph::{Action, Edge, Management, Vertex};
 use hearth_types::{NodeName, ResourceId};
 
 use crate::Executor;

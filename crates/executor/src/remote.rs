@@ -11,7 +11,7 @@
 
 use alloc::format;
 use hearth_cib::{OVERRIDES_FROM, Record, ResourceState};
-use hearth_graph::{MAINTENANCE_ATTRIBUTE, Management, Vertex};
+use hearth_model::graph::{MAINTENANCE_ATTRIBUTE, Management, Vertex};
 use hearth_types::{NodeName, ResourceId};
 
 use crate::Executor;

@@ -5,7 +5,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use hearth_cib::{MemberState, Record};
-use hearth_graph::Action;
+use hearth_model::graph::Action;
 use hearth_types::{
     Admission, AssignmentId, NodeName, OpAction, OpId, OpOptions, OpRequest, ResourceId, ResourceSpec, Timestamp,
 };

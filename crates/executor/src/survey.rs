@@ -2,7 +2,7 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
-use hearth_graph::Management;
+use hearth_model::graph::Management;
 use hearth_types::{GroupId, ResourceId};
 use serde::{Deserialize, Serialize};
 

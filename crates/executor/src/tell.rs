@@ -3,7 +3,7 @@
 use alloc::format;
 use alloc::vec::Vec;
 use hearth_cib::{MemberState, ReportKind, ResourceState};
-use hearth_graph::Action;
+use hearth_model::graph::Action;
 use hearth_types::{OnStopFail, OpAction, ResourceId, ResourceSpec, Timestamp};
 
 use crate::blocker::Wait;

@@ -8,7 +8,7 @@
 mod story;
 
 use hearth_cib::Entry;
-use hearth_placement::Rules;
+use hearth_model::Rules;
 use hearth_scheduler::{plan, plan_for};
 use hearth_types::{GroupSpec, NodeName, ResourceModel};
 use std::fmt::Write as _;
@@ -33,7 +33,7 @@ fn text(resources: usize, nodes: usize) -> String {
 }
 
 fn cluster(resources: usize, nodes: usize) -> Story {
-    let (model, complaints) = hearth_placement::read(&text(resources, nodes));
+    let (model, complaints) = hearth_crm::read(&text(resources, nodes));
     assert!(complaints.is_empty(), "{complaints:?}");
     let group = |id: &str| GroupSpec { id: id.into(), preferred: Vec::new(), resources: vec![spec(id)] };
     let groups = model.units.iter().map(|unit| group(&unit.id().text)).collect();

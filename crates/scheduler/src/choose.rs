@@ -17,7 +17,7 @@ use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use hearth_cib::{Entry, MemberState, Record};
-use hearth_graph::Management;
+use hearth_model::graph::Management;
 use hearth_types::{Admission, GroupId, GroupSpec, NodeName, ResourceId};
 
 use crate::verdict::{General, check_results};

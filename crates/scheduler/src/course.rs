@@ -9,7 +9,7 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use hearth_cib::Record;
-use hearth_graph::FAILBACK_ATTRIBUTE;
+use hearth_model::graph::FAILBACK_ATTRIBUTE;
 use hearth_types::{GroupId, OnFail};
 use serde::{Deserialize, Serialize};
 

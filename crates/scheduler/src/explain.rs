@@ -1,12 +1,12 @@
 //! The scores behind the placement of resources.crm.
 
 use crate::Alive;
+use crate::score::{Place, Why};
 use crate::wanted::Groups;
 use alloc::vec::Vec;
 use hearth_cib::Record;
-use hearth_placement::{Place, Why};
 
-/// Returns where the planner wants each unit of [`hearth_placement::Rules::scored_model`].
+/// Returns where the planner wants each unit of [`hearth_model::Rules::scored_model`].
 pub fn places(record: &Record, view: &Alive) -> Vec<Place> {
     Groups::new(record, view).place(None).0
 }

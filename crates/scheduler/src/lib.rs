@@ -22,6 +22,7 @@ mod explain;
 mod foreign;
 mod provider;
 pub mod reason;
+pub mod score;
 mod verdict;
 mod wanted;
 
@@ -29,7 +30,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_cib::{Entry, Record};
-use hearth_placement::Rules;
+use hearth_model::Rules;
 use hearth_types::{FailurePolicy, GroupId, GroupSpec, NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 
@@ -63,7 +64,7 @@ pub struct Alive {
     pub rules: Rules,
     /// The management modes, by the same files.
     #[serde(skip)]
-    pub graph: hearth_graph::Graph,
+    pub graph: hearth_model::graph::Graph,
     /// What follows when something fails while it runs, by the same files.
     #[serde(skip)]
     pub failing: FailurePolicy,

@@ -3,7 +3,7 @@
 use alloc::format;
 use alloc::string::String;
 use hearth_cib::{ATTRIBUTES_FROM, Failure, MemberState, Record};
-use hearth_graph::NodeCheck;
+use hearth_model::graph::NodeCheck;
 use hearth_types::{FailureScope, GroupSpec, NodeName, OnFail, OpAction, ResourceKind, ResourceSpec};
 
 use crate::reason::Condition;

@@ -6,12 +6,13 @@ mod failures;
 mod orders;
 mod transition;
 
+use crate::score::Place;
 use crate::{Alive, Cause};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_cib::{OVERRIDES_FROM, Record, ResourceState};
-use hearth_placement::{Place, Score, Unit};
+use hearth_model::{Score, Unit};
 use hearth_types::{GroupId, GroupSpec, NodeName, OnFail, ResourceSpec};
 
 pub use demand::Demand;

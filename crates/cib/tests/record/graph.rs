@@ -2,7 +2,7 @@
 
 use crate::cluster::*;
 use hearth_cib::*;
-use hearth_graph::Management;
+use hearth_model::graph::Management;
 
 fn stored() -> Vec<Entry> {
     serde_json::from_str(include_str!("../../../../tests/cargo/stored/wire-6/graph.json")).unwrap()

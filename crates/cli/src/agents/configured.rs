@@ -2,7 +2,7 @@
 
 use super::FAILED;
 use hearth_control::AttributeOf;
-use hearth_placement::{Meta, Model, Target};
+use hearth_model::{Meta, Model, Target};
 use std::path::PathBuf;
 
 /// Returns the configuration directory of the daemon that runs the calling agent.
@@ -15,7 +15,7 @@ pub(super) fn model() -> Result<Model, (String, u8)> {
     let path = directory().unwrap_or_else(|| "/etc/ha.d".into()).join("resources.crm");
     let text = hearth_runtime::files::read_text(&path);
     let text = text.map_err(|error| (format!("cannot read {}: {error}", path.display()), FAILED))?;
-    Ok(hearth_placement::read(&text.unwrap_or_default()).0)
+    Ok(hearth_crm::read(&text.unwrap_or_default()).0)
 }
 
 /// Returns a permanent node attribute, a node's utilization or a cluster property.

@@ -1,7 +1,8 @@
 //! Where the daemon will run the resources of resources.crm, computed with the daemon's own placement code.
 
 use hearth_config::Config;
-use hearth_placement::{Constraint, Model, Place, Present, Rule, Target, Test, Unit, Wish, Worth};
+use hearth_model::{Constraint, Model, Rule, Target, Test, Unit, Wish, Worth};
+use hearth_scheduler::score::{Place, Present};
 use hearth_types::{GroupSpec, NodeName, plain_name};
 use std::collections::BTreeMap;
 

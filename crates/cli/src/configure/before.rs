@@ -1,7 +1,8 @@
 //! The status of a running cluster as input for the scoring, which `hearth why-not` explains.
 
 use hearth_control::{AttributeOf, Status};
-use hearth_placement::{Model, Present, Score, Unit};
+use hearth_model::{Model, Score, Unit};
+use hearth_scheduler::score::Present;
 use hearth_types::{copy_name, promoted_name};
 
 /// What runs now, for the rules of a file.

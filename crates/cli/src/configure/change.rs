@@ -49,7 +49,7 @@ struct Checked {
 /// The text of a file in crm syntax; of XML its translation.
 fn text_of(path: &Path) -> Result<(String, String), Trouble> {
     let (name, text) = crate::crm_file::text_of(path)?;
-    match hearth_placement::is_xml(&text) {
+    match hearth_crm::is_xml(&text) {
         true => Ok((name, crate::crm_file::translated(path, &text)?)),
         false => Ok((name, text)),
     }
@@ -90,7 +90,7 @@ pub(super) fn remove(socket: &Path, ids: &[String], how: &ChangeOptions) -> Resu
 /// Sets the target-role of a resource, group or clone.
 pub(super) fn role(socket: &Path, id: &str, role: &str, directory: &Path) -> Result<Exit, Trouble> {
     let old = read(directory)?.crm.unwrap_or_default();
-    let (model, _) = hearth_placement::read(&old);
+    let (model, _) = hearth_crm::read(&old);
     let unit = model.units.iter().find(|unit| unit.names().any(|name| name.text == id));
     if matches!(role, "Promoted" | "Unpromoted")
         && unit.is_some_and(|unit| unit.meta(&model.defaults).promotable != Some(true))
@@ -194,7 +194,7 @@ impl<'a> Change<'a> {
     /// Puts the current values in place of the masks that `hearth configure show` printed.
     fn restore_masks(&mut self) -> Result<(), Trouble> {
         self.new = restored(&self.new, &self.old).map_err(|unknown| {
-            let places = hearth_placement::Places::new(&self.new);
+            let places = hearth_crm::Places::new(&self.new);
             for mask in &unknown {
                 let title = format!(
                     "`{}` of {} is masked with stars, and resources.crm has no matching value to keep",
@@ -214,11 +214,11 @@ impl<'a> Change<'a> {
 
     /// Complains about what is wrong whatever stands beside it.
     fn refuse_syntax(&self) -> Result<(), Trouble> {
-        let (_, complaints) = hearth_placement::read(&self.new);
+        let (_, complaints) = hearth_crm::read(&self.new);
         let of_others = ["no-resource", "no-template"];
-        let wrong = complaints.iter().filter(|it| it.level == hearth_placement::Level::Error);
+        let wrong = complaints.iter().filter(|it| it.level == hearth_crm::Level::Error);
         let wrong: Vec<_> = wrong.filter(|it| !of_others.contains(&it.code)).collect();
-        let places = hearth_placement::Places::new(&self.new);
+        let places = hearth_crm::Places::new(&self.new);
         for complaint in &wrong {
             self.complain(places.of(complaint.at.start), &complaint.title, &complaint.help);
         }
@@ -241,7 +241,7 @@ impl<'a> Change<'a> {
     /// Reads the files with the new text; tells each error with its place.
     fn checked(&self) -> Result<Checked, Trouble> {
         if let Some((at, id)) = other_device(&self.new, &self.old) {
-            let place = hearth_placement::Places::new(&self.new).of(at);
+            let place = hearth_crm::Places::new(&self.new).of(at);
             let title = format!("the fence device {id} differs from its definition in this node's resources.crm");
             let help = "fence devices contain passwords, so edit resources.crm directly and run `hearth apply`";
             self.complain(place, &title, help);

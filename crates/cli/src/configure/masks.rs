@@ -2,7 +2,7 @@
 
 use super::text::{Key, key, quoted};
 use hearth_config::spans::{MASK, crm_comments, embedded, in_definition, is_mask, mask};
-use hearth_placement::definitions;
+use hearth_crm::definitions;
 use std::ops::Range;
 
 /// Keywords that begin a list of parameters.

@@ -155,7 +155,7 @@ fn show(directory: &Path, ids: &[String]) -> Result<Exit, Trouble> {
         let words: BTreeSet<&str> = definition.split([' ', '\t', '\n', ':', '\\']).collect();
         ids.iter().any(|id| words.contains(id.as_str()))
     };
-    let all = hearth_placement::definitions(&text).into_iter().map(|definition| &text[definition.lines]);
+    let all = hearth_crm::definitions(&text).into_iter().map(|definition| &text[definition.lines]);
     let found: String = all.filter(|lines| names(lines)).collect();
     if found.is_empty() {
         return Err(Trouble::new(Exit::False, format!("resources.crm does not mention {}", ids.join(", "))));

@@ -1,6 +1,6 @@
 //! resources.crm as objects, each with its own lines: what one person changes is put between what others wrote.
 
-use hearth_placement::{Definition, definitions};
+use hearth_crm::{Definition, definitions};
 use std::collections::BTreeMap;
 
 /// Names an object: `primitive www`, `property`.

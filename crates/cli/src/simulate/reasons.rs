@@ -4,12 +4,13 @@ use super::WhyNotOptions;
 use crate::crm_file::File;
 use crate::page::{Look, Page, Tone};
 use crate::trouble::{Exit, Trouble};
-use hearth_placement::{Held, Line, Reason, Score, Why};
+use hearth_model::Score;
+use hearth_scheduler::score::{Held, Line, Reason, Why};
 
 /// What a part of a score comes from.
 pub(super) fn source(reason: &Reason, file: &File) -> String {
     let named =
-        |what: &str, name: &hearth_placement::Name| format!("{what} {} (line {})", name.text, file.line(name.at.start));
+        |what: &str, name: &hearth_model::Name| format!("{what} {} (line {})", name.text, file.line(name.at.start));
     match reason {
         Reason::Location(name) => named("location", name),
         Reason::Follows(name) => named("colocation", name),

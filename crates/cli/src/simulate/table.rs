@@ -4,8 +4,10 @@ use super::reasons::{held, source};
 use super::{Outcome, SimulateOptions, assumptions};
 use crate::crm_file::File;
 use crate::page::{Look, Page, Tone};
+use hearth_crm::Level;
 use hearth_dryrun::{Instance, Placement, Simulation, Step};
-use hearth_placement::{Level, Role, Score, Why};
+use hearth_model::{Role, Score};
+use hearth_scheduler::score::Why;
 
 /// Steps that are shown; the JSON form has all.
 const STEPS: usize = 30;

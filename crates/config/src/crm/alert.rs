@@ -6,7 +6,7 @@ use crate::ha_cf::RECEIVERS_MAX;
 use crate::report::warning;
 use alloc::format;
 use alloc::vec::Vec;
-use hearth_placement::Name;
+use hearth_model::Name;
 
 const USAGE: &str = "write: alert ID /PATH/OF/A/SCRIPT to RECIPIENT";
 

@@ -6,7 +6,7 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use hearth_placement::{Meta, Operation, Primitive, Unit};
+use hearth_model::{Meta, Operation, Primitive, Unit};
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId, ResourceSpec, copy_name, promoted_name};
 
 /// More instances than the cluster state can hold, so that the size check refuses a larger clone.

@@ -4,9 +4,8 @@ use super::Crm;
 use crate::report::{note, warning};
 use alloc::borrow::ToOwned;
 use alloc::format;
-use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use hearth_placement::{Constraint, Model, Name};
+use hearth_model::{Constraint, Model, Name};
 use hearth_types::NodeName;
 
 impl Crm<'_> {
@@ -54,8 +53,8 @@ impl Crm<'_> {
             return self.refuse("bad-crm", at, "this location of a fence device is invalid".to_owned(), help);
         };
         let nodes = &self.file.cluster.nodes;
-        let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
-        let (banned, has_more) = model.fixed_bans(location, names);
+        let names: Vec<&str> = nodes.iter().map(NodeName::as_str).collect();
+        let (banned, has_more) = model.fixed_bans(location, &names);
         if has_more {
             let title =
                 format!("a rule on run-time attributes or dates does not keep a node from using `{}`", device.text);

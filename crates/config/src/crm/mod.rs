@@ -19,10 +19,12 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
-use hearth_placement::{Context, Lookup, Model, Name, Support, definitions};
+use hearth_crm::{Context, Lookup, Support, definitions};
+use hearth_model::{Model, Name};
 use hearth_types::NodeName;
 pub use resources::placeholder_groups;
 pub(crate) use resources::{resources, runs_something};
+use scope::Models;
 pub(crate) use shared::graph_source;
 pub use shared::{crm_digest, other_device, with_devices_of, without_devices};
 
@@ -43,15 +45,15 @@ struct Crm<'a> {
 }
 
 /// Reads the file after ha.cf, so its devices follow those of the `stonith` lines. Returns the model of its resources.
-pub(crate) fn parse(text: &str, environment: &dyn Environment, file: &mut File, report: &mut Report) -> Model {
+pub(crate) fn parse(text: &str, environment: &dyn Environment, file: &mut File, report: &mut Report) -> Models {
     if let Some(at) = text.find('<').filter(|at| text[..*at].trim_start_matches('\u{feff}').trim().is_empty()) {
         let wrong = error("another-file", at..at + 1, "this is XML, and resources.crm must be in crm syntax");
         report.push(wrong.help("`hearth configure to-crm FILE` translates it"));
-        return Model::default();
+        return Models::default();
     }
     let all = definitions(text);
     let runs_something = all.iter().any(resources::runs);
-    let model = scope::resource_model(text, &all, report);
+    let models = scope::parse_models(text, &all, report);
     let (devices, decided, refused) = (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
     let mut crm = Crm { environment, file, report, devices, refused, decided, runs_something };
     let mut later = Vec::new();
@@ -71,12 +73,12 @@ pub(crate) fn parse(text: &str, environment: &dyn Environment, file: &mut File, 
         if tokens[0].text.eq_ignore_ascii_case("primitive") { crm.primitive(&tokens) } else { later.push(tokens) }
     }
     for tokens in &later {
-        crm.constraint(&model, tokens);
+        crm.constraint(&models.resources, tokens);
     }
-    for node in &model.nodes {
+    for node in &models.resources.nodes {
         crm.is_node(&node.name, &node.name.text);
     }
-    model
+    models
 }
 
 impl Crm<'_> {

@@ -9,9 +9,8 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
-use hearth_placement::{
-    Agent, Constraint, Definition, Meta, Model, Name, Operation, Primitive, Role, Unit, Wish, definitions,
-};
+use hearth_crm::{Definition, definitions};
+use hearth_model::{Agent, Constraint, Meta, Model, Name, Operation, Primitive, Role, Unit, Wish};
 use hearth_types::{AgentClass, GroupSpec, NodeName, OnStopFail, OpTimeouts, ResourceKind, ResourceSpec};
 
 /// The monitor interval of a placeholder that has no `op monitor`.
@@ -71,7 +70,7 @@ pub(crate) fn resources(
     // All nodes must derive the same resources whatever their version, so `default-action-timeout` is only in the model.
     let timeout = model.operations.timeout.filter(|_| model.properties.action_timeout.is_none());
     let operations = Operation { timeout, ..model.operations.clone() };
-    let beyond = model.beyond_hearthd();
+    let beyond = hearth_crm::beyond_hearthd(model);
     for beyond in &beyond {
         let complaint = if beyond.is_refused { error } else { warning };
         let complaint = complaint("not-yet", beyond.at.clone(), &beyond.title);

@@ -6,16 +6,26 @@ use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::vec::Vec;
 use core::ops::Range;
-use hearth_placement::{Complaint, Definition, Level, Model, Primitive, allows_start};
+use hearth_crm::{Complaint, Definition, Level, allows_start};
+use hearth_model::{Model, Primitive};
 
-/// Reads the resources of the file, without its fence devices, and reports the reader's diagnostics.
-pub(super) fn resource_model(text: &str, all: &[Definition], report: &mut Report) -> Model {
+/// The model of a file in its two uses.
+#[derive(Default)]
+pub(crate) struct Models {
+    /// The resources that run.
+    pub(crate) resources: Model,
+    /// The same with the fence devices, which count when resources are balanced.
+    pub(crate) with_devices: Model,
+}
+
+/// Parses the file, and reports the parser's diagnostics.
+pub(super) fn parse_models(text: &str, all: &[Definition], report: &mut Report) -> Models {
     let devices = Devices::of(all);
     let spans: Vec<&Range<usize>> = all.iter().filter(|it| devices.are_meant(it)).map(|it| &it.lines).collect();
     let is_of_device = |at: &Range<usize>| {
         spans.get(spans.partition_point(|span| span.end <= at.start)).is_some_and(|span| span.contains(&at.start))
     };
-    let (mut model, complaints) = hearth_placement::read(text);
+    let (with_devices, complaints) = hearth_crm::read(text);
     for complaint in complaints {
         let is_reported_here = match complaint.code {
             // The device reader reports these for every definition, with more detail.
@@ -31,8 +41,9 @@ pub(super) fn resource_model(text: &str, all: &[Definition], report: &mut Report
         let title = format!("`{}` is the name of both a resource and a fence device", definition.words[1]);
         report.push(refusal(definition.spans[1].clone(), title).help("rename one of them"));
     }
-    remove_devices(&mut model, is_of_device, report);
-    model
+    let mut resources = with_devices.clone();
+    remove_devices(&mut resources, is_of_device, report);
+    Models { resources, with_devices }
 }
 
 /// Removes fence devices from the model, and reports what loses its meaning with them.

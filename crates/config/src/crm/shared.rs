@@ -5,8 +5,9 @@ use crate::digest::Fnv;
 use crate::lex::lines;
 use alloc::string::String;
 use alloc::vec::Vec;
-use hearth_graph::Source;
-use hearth_placement::{Definition, Rules, definitions, outline, split_words};
+use hearth_codec::Source;
+use hearth_crm::{Definition, definitions, outline, split_words};
+use hearth_model::Rules;
 use hearth_types::FailurePolicy;
 
 /// Equal where two files want the same to run; zero where nothing is to run.

@@ -4,7 +4,7 @@ use crate::haresources::is_built_in;
 use crate::report::{Report, refusal, warning};
 use alloc::collections::BTreeMap;
 use alloc::format;
-use hearth_placement::{self as written, Model, Operation, Primitive, Role};
+use hearth_model::{self as written, Model, Operation, Primitive, Role};
 use hearth_types::{Failing, GroupSpec, MultipleActive, OnFail, ResourceId, ResourceKind, ResourceSpec};
 
 /// Returns the failure settings of every resource that the model defines. Thresholds are left to the placement.

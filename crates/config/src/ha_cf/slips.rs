@@ -79,7 +79,7 @@ impl Reader<'_> {
 pub(super) fn another_file<'a>(first: &Word<'_>, begins: impl Iterator<Item = &'a str> + Clone) -> Complaint {
     let is_of = |names: &[&str]| begins.clone().any(|word| names.contains(&word));
     let other = OTHERS.iter().find(|(_, names)| is_of(names)).map(|(file, _)| (*file).to_owned());
-    let crm = || begins.clone().all(hearth_placement::is_keyword).then(|| "resources.crm".to_owned());
+    let crm = || begins.clone().all(hearth_crm::is_keyword).then(|| "resources.crm".to_owned());
     let looks = other.or_else(crm).map_or_else(String::new, |file| format!("it looks like {file}; "));
     let wrong = error("another-file", first.span.clone(), "no line of this file begins with a directive of ha.cf");
     wrong.help(format!("{looks}ha.cf needs at least `node NAME NAME` and a heartbeat path such as `bcast eth0`"))

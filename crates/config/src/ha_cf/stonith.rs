@@ -14,7 +14,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::ops::Range;
-use hearth_placement::{Context, Lookup, Support};
+use hearth_crm::{Context, Lookup, Support};
 use hearth_types::NodeName;
 
 /// A device as it is written, before nodes are known.

@@ -8,7 +8,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
-use hearth_graph::{NodeCheck, NodeChecks};
+use hearth_model::graph::{NodeCheck, NodeChecks};
 use hearth_types::resource::check::{CHECK, Check, Schedule};
 use hearth_types::{AgentClass, GroupId, OnStopFail, ResourceKind, ResourceSpec};
 

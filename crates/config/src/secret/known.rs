@@ -51,7 +51,7 @@ impl Secrets {
                 }
                 FileKind::Haresources => text.split_whitespace().for_each(|word| self.add_word(word)),
                 FileKind::Crm => {
-                    for words in hearth_placement::definitions(text).into_iter().map(|definition| definition.words) {
+                    for words in hearth_crm::definitions(text).into_iter().map(|definition| definition.words) {
                         for (word, spans) in words.iter().zip(in_definition(&words)) {
                             self.add_argument(word);
                             suspects.extend(spans.into_iter().map(|span| word[span].into()));

@@ -7,7 +7,7 @@ use crate::{FileKind, quotes};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
-use hearth_placement::{definitions, is_keyword};
+use hearth_crm::{definitions, is_keyword};
 
 /// Returns a copy of a file that has only recognized statements, with their secrets masked. Line numbers are preserved.
 ///

@@ -6,7 +6,7 @@ use crate::lex::{boolean, lines, words};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
-use hearth_placement::Definition;
+use hearth_crm::Definition;
 
 /// The text that replaces a secret. It does not reveal the secret's length.
 pub const MASK: &str = "***";

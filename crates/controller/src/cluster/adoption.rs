@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::effects::event::Severity;
 use hearth_cib::{PlacementKind, Record, ResourceState};
-use hearth_graph::{MAINTENANCE_ATTRIBUTE, Management};
+use hearth_model::graph::{MAINTENANCE_ATTRIBUTE, Management};
 use hearth_types::{GroupId, GroupSpec, Incarnation, NodeName, ResourceSpec, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

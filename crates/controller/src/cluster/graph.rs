@@ -3,8 +3,9 @@
 use super::Cluster;
 use crate::cluster::unmanaged::Unmanaged;
 use hearth_cib::{Entry, OVERRIDES_FROM, Record};
+use hearth_codec::AgreedGraph;
 use hearth_config::Rules;
-use hearth_graph::{AgreedGraph, Graph, MAINTENANCE_ATTRIBUTE, Management, vertex_name};
+use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management, vertex_name};
 use hearth_types::{FailurePolicy, GroupSpec, MultipleActive};
 
 impl Cluster {

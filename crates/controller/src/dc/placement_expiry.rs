@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use hearth_cib::{Entry, PLACEMENTS_END_FROM, PlacementKind, Record, RequestedPlacement};
-use hearth_graph::NodeCheck;
+use hearth_model::graph::NodeCheck;
 use hearth_types::{GroupId, Index, NodeName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};

@@ -102,7 +102,7 @@ fn resource_state(
     // Its start failed there and was cleaned up: nobody starts it again before that is cleared (R-TAKE-8).
     let failures = record.failure_count(&spec.id, &node, OpAction::Start);
     let given_up = failures > 0 && record.flag(&spec.id, &node).is_none();
-    let will_start = wanted.is_some() && cluster.graph().management(spec) == hearth_graph::Management::Managed;
+    let will_start = wanted.is_some() && cluster.graph().management(spec) == hearth_model::graph::Management::Managed;
     if node == *cluster.local() && !cluster.ledger().has_no_epoch() {
         let state = match resources.executor().state_for_people(&spec.id) {
             LocalState::Unknown => "unknown",

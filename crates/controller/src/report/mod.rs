@@ -19,7 +19,7 @@ use crate::report::summary::Headline;
 use crate::report::view::View;
 use hearth_cib::{Failure, Record};
 use hearth_control::{EpochStatus, FailureView, InternalStatus, LastChange, PingView, Status};
-use hearth_graph::NodeCheck;
+use hearth_model::graph::NodeCheck;
 use hearth_types::{NodeName, OpAction, ResourceId, Timestamp};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -5,7 +5,7 @@ use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::{Output, Severity};
 use hearth_executor::{ExecutorInput, UnmetCheck};
-use hearth_graph::{FAILBACK_ATTRIBUTE, NodeCheck};
+use hearth_model::graph::{FAILBACK_ATTRIBUTE, NodeCheck};
 use hearth_types::output::one_line;
 use hearth_types::resource::check::Schedule;
 use hearth_types::{Admission, GroupId, Timestamp};

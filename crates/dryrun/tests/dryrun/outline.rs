@@ -1,8 +1,9 @@
 //! The text that the cluster state stores means the same as the file.
 
 use crate::host;
-use hearth_graph::AgreedGraph;
-use hearth_placement::{Rules, outline, read};
+use hearth_codec::AgreedGraph;
+use hearth_crm::{outline, read};
+use hearth_model::Rules;
 use serde_json::Value;
 
 /// Returns the rules of a text without the positions in it.

@@ -2,8 +2,8 @@
 //! line. They are more tangled than what people write. Where this differs, colocations go against clones, or through what
 //! does not run.
 
+use hearth_crm::{Level, read};
 use hearth_dryrun::Simulation;
-use hearth_placement::{Level, read};
 use serde_json::Value;
 
 /// Of 300, how many come out as in Pacemaker. Raise it whenever more do.

@@ -1,7 +1,8 @@
 //! The rules of placement, one small configuration each: rules.txt says what Pacemaker does with them.
 
+use hearth_crm::{Level, read};
 use hearth_dryrun::{Instance, Simulation};
-use hearth_placement::{Level, Role, read};
+use hearth_model::Role;
 
 /// Where everything runs, in the words of rules.txt.
 fn shown(simulation: &Simulation) -> String {

@@ -186,8 +186,8 @@ fn a_dependent_that_cannot_stop_keeps_its_predecessor_up() {
 #[test]
 fn removed_resources_stop_in_their_old_order_and_restart_nothing() {
     let mut world = running(&["one", "two", "three"], CHAIN);
-    let (rest, _) = hearth_placement::read("primitive three Dummy");
-    world.handle(ExecutorInput::Graph { graph: hearth_graph::Graph::compile(&rest), digest: 2 });
+    let (rest, _) = hearth_crm::read("primitive three Dummy");
+    world.handle(ExecutorInput::Graph { graph: hearth_model::graph::Graph::compile(&rest), digest: 2 });
     world.configure_as(model(&["three"]));
     assert_eq!(one_by_one(&mut world), ["stop one", "stop two"]);
 }

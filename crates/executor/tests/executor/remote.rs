@@ -95,7 +95,7 @@ fn change(world: &mut World, constraint: &str, id: &str) {
     let mut changed = model(&["disk", "app"]);
     changed.groups.iter_mut().filter(|it| it.id.as_str() == id).for_each(|it| it.resources[0].agent = "another".into());
     let text = format!("primitive disk Dummy\nprimitive app Dummy\n{constraint}").into();
-    let source = hearth_graph::Source { text, ..Default::default() };
+    let source = hearth_codec::Source { text, ..Default::default() };
     world.graph(constraint);
     let (digest, nodes) = (world.record.digest, world.record.node_order.clone());
     world.decide(Entry::Batch(vec![

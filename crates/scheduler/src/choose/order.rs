@@ -4,7 +4,7 @@ use super::{Planner, unmanaged};
 use crate::verdict::{General, Obstacle, obstacle_by};
 use crate::wanted::{ALL, Dependent, Target, missing};
 use hearth_cib::ResourceState;
-use hearth_graph::Management;
+use hearth_model::graph::Management;
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec};
 
 impl Planner<'_> {

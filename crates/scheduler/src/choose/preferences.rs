@@ -5,14 +5,15 @@
 use super::words::first_reason;
 use super::{Node, Planner, since};
 use crate::Cause;
+use crate::score::Rank;
 use crate::verdict::{General, Obstacle, check_results, obstacle_by};
 use crate::wanted::{Target, permitted_members};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_cib::PlacementKind;
-use hearth_graph::{FAILBACK_ATTRIBUTE, NodeCheck};
-use hearth_placement::{Rank, Score};
+use hearth_model::Score;
+use hearth_model::graph::{FAILBACK_ATTRIBUTE, NodeCheck};
 use hearth_types::{AutoFailback, GroupSpec, NodeName};
 
 /// The score for each position by which a node precedes the unlisted ones.

@@ -9,7 +9,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_cib::{Outlook, ResourceState};
-use hearth_graph::{Action, Edge, Graph, Strength, Vertex};
+use hearth_model::graph::{Action, Edge, Graph, Strength, Vertex};
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec};
 
 /// An instance that the plan is going to start or stop.

@@ -7,7 +7,7 @@ use alloc::format;
 use alloc::string::String;
 use core::fmt::Display;
 use hearth_cib::Entry;
-use hearth_placement::Score;
+use hearth_model::Score;
 use hearth_types::{AutoFailback, GroupSpec, NodeName};
 
 /// Returns the reason for the first node in a group's list.

@@ -5,7 +5,7 @@ use super::{Choice, Planner};
 use crate::{Alive, Cause};
 use alloc::format;
 use hearth_cib::Record;
-use hearth_graph::{MAINTENANCE_ATTRIBUTE, Management};
+use hearth_model::graph::{MAINTENANCE_ATTRIBUTE, Management};
 use hearth_types::{GroupSpec, MultipleActive, NodeName, ResourceSpec};
 
 /// Returns the most restrictive management mode among a group's members and its node. `hearth maintenance` counts too.

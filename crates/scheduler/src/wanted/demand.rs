@@ -7,10 +7,11 @@ use super::Targets;
 use super::facts::Groups;
 use crate::Alive;
 use crate::choose::unmanaged::is_in_maintenance;
+use crate::score::Place;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use hearth_cib::Record;
-use hearth_placement::{Place, Target, Unit};
+use hearth_model::{Target, Unit};
 use hearth_types::{GroupId, GroupSpec};
 use serde::{Deserialize, Serialize};
 

@@ -2,13 +2,14 @@
 
 use crate::Alive;
 use crate::choose::unmanaged::management;
+use crate::score::{Place, Position, Present};
 use crate::verdict::{General, Obstacle, obstacle_by};
 use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
 use hearth_cib::{Record, RequestedPlacement, ResourceState};
-use hearth_graph::Management;
-use hearth_placement::{Model, Place, Position, Present, Score, Unit};
+use hearth_model::graph::Management;
+use hearth_model::{Model, Score, Unit};
 use hearth_types::{FailurePolicy, GroupId, GroupSpec, NodeName, OnFail, ResourceSpec, copy_name, promoted_name};
 
 /// Reaching more ping targets outweighs every configured score, but not an operator's command (R-MEM-9).

@@ -1,10 +1,11 @@
 //! Tells the scoring engine where resources cannot run because of failures.
 
 use super::facts::{Exceptions, Groups};
+use crate::score::{Place, Present};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
-use hearth_placement::{Constraint, Place, Present, Score};
+use hearth_model::{Constraint, Score};
 use hearth_types::{FailureScope, NodeName, OnFail, OpAction, plain_name};
 
 impl Groups<'_> {

@@ -2,10 +2,10 @@
 
 use super::facts::Groups;
 use super::{ALL, After, Dependent, Target, Targets, has_limits};
+use crate::score::{Before, Present};
 use alloc::vec;
 use alloc::vec::Vec;
-use hearth_graph::{Action, Edge, Strength};
-use hearth_placement::{Before, Present};
+use hearth_model::graph::{Action, Edge, Strength};
 use hearth_types::{GroupId, NodeName, copy_name, plain_name};
 
 impl Groups<'_> {

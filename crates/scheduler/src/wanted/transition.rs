@@ -5,8 +5,9 @@
 
 use super::facts::Groups;
 use super::has_limits;
+use crate::score::{Arrangement, Place, Position, converge};
 use alloc::vec::Vec;
-use hearth_placement::{Arrangement, Place, Position, Unit, converge};
+use hearth_model::Unit;
 use serde::{Deserialize, Serialize};
 
 /// The origin and destination of the moves in progress, for each unit of the model.

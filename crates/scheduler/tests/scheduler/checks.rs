@@ -2,7 +2,7 @@
 
 use crate::story::Story;
 use hearth_cib::{AttributeChange, Entry, Holder, RequestId};
-use hearth_graph::{Graph, NodeCheck};
+use hearth_model::graph::{Graph, NodeCheck};
 use hearth_types::NodeName;
 
 fn cluster(is_required: bool) -> Story {

@@ -7,7 +7,7 @@ use crate::haresources::Reader;
 use crate::report::{error, warning};
 use alloc::boxed::Box;
 use alloc::format;
-use hearth_placement::Meta;
+use hearth_model::Meta;
 
 /// Network and cluster file systems, and those that exist only in the memory of one node.
 const SHAREABLE: &[&str] = &[

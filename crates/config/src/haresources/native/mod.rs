@@ -11,7 +11,7 @@ use crate::report::{nearest, warning};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
-use hearth_placement::Meta;
+use hearth_model::Meta;
 use table::{Handling, ReplacedAgent};
 
 /// One use of a replaced agent in a file.

@@ -1,6 +1,6 @@
 //! Writes the examples as a CIB, the way crmsh would. It knows only the syntax that the examples use.
 
-use hearth_placement::definitions;
+use hearth_crm::definitions;
 use std::collections::BTreeMap;
 
 /// Returns an element with attributes in the form `name=value`. Of two attributes with the same name the last one counts.

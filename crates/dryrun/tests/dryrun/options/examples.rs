@@ -2,7 +2,7 @@
 //!
 //! In each dry run `x` crashes on node a, then its parameter `level` changes and `y` gets a score of 50 for node b.
 
-use hearth_placement::{Context, OptionRow, Values};
+use hearth_crm::{Context, OptionRow, Values};
 
 const X: &str = "primitive x Dummy params level=1";
 const Y: &str = "primitive y Dummy";

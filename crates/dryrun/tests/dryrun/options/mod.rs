@@ -6,8 +6,8 @@ mod placement_examples;
 
 use crate::host;
 use hearth_config::{Complaint, Config, Fencing, Level};
+use hearth_crm::{Context, OptionRow, Support, Values, option_rows, translate};
 use hearth_dryrun::{Event, State, Trace, dry_run};
-use hearth_placement::{Context, OptionRow, Support, Values, option_rows, translate};
 use hearth_types::{FailurePolicy, NodeName};
 use std::collections::BTreeMap;
 use std::time::Duration;

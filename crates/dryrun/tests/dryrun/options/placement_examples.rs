@@ -1,7 +1,7 @@
 //! The configurations for options that select nodes: those of fence devices, node health and `clone-min`.
 
 use crate::options::examples::site;
-use hearth_placement::{Context, OptionRow};
+use hearth_crm::{Context, OptionRow};
 
 /// Returns a value for an obeyed option, and a configuration in which it makes a difference.
 pub fn of(row: &OptionRow) -> Option<(&'static str, String)> {

@@ -70,14 +70,14 @@ pub fn model(groups: &[&str]) -> ResourceModel {
 }
 
 /// Compiles crm text. A primitive is defined for each of the usual names that the text does not define itself.
-pub fn graph(text: &str) -> hearth_graph::Graph {
+pub fn graph(text: &str) -> hearth_model::graph::Graph {
     let is_missing = |name: &&str| !text.contains(&format!("primitive {name} "));
     let names = ["one", "two", "three", "disk", "app", "10.0.0.1"].into_iter().filter(is_missing);
     let primitives: String = names.map(|name| format!("primitive {name} Dummy\n")).collect();
-    let (model, complaints) = hearth_placement::read(&(primitives + text));
-    let errors: Vec<_> = complaints.iter().filter(|it| it.level == hearth_placement::Level::Error).collect();
+    let (model, complaints) = hearth_crm::read(&(primitives + text));
+    let errors: Vec<_> = complaints.iter().filter(|it| it.level == hearth_crm::Level::Error).collect();
     assert!(errors.is_empty(), "{errors:?}");
-    hearth_graph::Graph::compile(&model)
+    hearth_model::graph::Graph::compile(&model)
 }
 
 pub struct World {

@@ -6,7 +6,8 @@ use super::{NODES, at, cluster, node, rest};
 use crate::seeds::seeds;
 use crate::story::Story;
 use hearth_cib::{AttributeChange, Entry, Holder, Stage};
-use hearth_placement::{Level, Position, Present};
+use hearth_crm::Level;
+use hearth_scheduler::score::{Position, Present};
 use hearth_types::{GroupId, NodeName, ResourceId, plain_name};
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -195,7 +196,7 @@ fn placing_a_large_cluster_again_changes_nothing() {
     let nodes = ["a", "b", "c", "d", "e", "f"];
     let check = |seed: u64| {
         let crm = draw(&mut Rng(seed), &nodes, 30, &["primitive", "primitive", "primitive", "group", "clone"]);
-        let (model, complaints) = hearth_placement::read(&crm);
+        let (model, complaints) = hearth_crm::read(&crm);
         assert!(complaints.iter().all(|it| it.level != Level::Error), "{complaints:?}");
         let place = |positions: &[Position], online: usize| {
             let mut present = Present::new(&model, nodes.map(String::from).to_vec());

@@ -7,7 +7,7 @@ mod sequences;
 
 use crate::story::{Story, print};
 use hearth_cib::{AttributeChange, Entry, Holder, ResourceState};
-use hearth_placement::{Model, Rules};
+use hearth_model::{Model, Rules};
 use hearth_types::{
     AgentClass, GroupId, GroupSpec, NodeName, OnStopFail, OpTimeouts, ResourceId, ResourceKind, ResourceSpec,
     copy_name, promoted_name,
@@ -65,7 +65,7 @@ fn groups(model: &Model) -> Vec<GroupSpec> {
 
 /// Three nodes that have joined, and nothing runs yet.
 fn cluster(crm: &str) -> Story {
-    let (model, complaints) = hearth_placement::read(crm);
+    let (model, complaints) = hearth_crm::read(crm);
     assert!(complaints.is_empty(), "{complaints:?}");
     let mut story = Story::default();
     story.tell("nodes a b c");
@@ -73,7 +73,7 @@ fn cluster(crm: &str) -> Story {
     let configured = hearth_types::ResourceModel { groups: groups(&model), ..Default::default() };
     let nodes = NODES.map(node).to_vec();
     story.decide(Entry::Configure { model: configured, digest: 2, nodes });
-    story.view.graph = hearth_graph::Graph::compile(&model);
+    story.view.graph = hearth_model::graph::Graph::compile(&model);
     story.view.rules = Rules::new(model, 1);
     story.tell("join a b c");
     story.record.wire_version = hearth_types::NEWEST_WIRE_VERSION;
@@ -187,8 +187,8 @@ fn a_replacement_starts_only_after_the_dependents_have_stopped() {
 
 /// Makes the DC plan by another text, without a change of the cluster state.
 fn plan_by(story: &mut Story, crm: &str) {
-    let (model, _) = hearth_placement::read(crm);
-    story.view.graph = hearth_graph::Graph::compile(&model);
+    let (model, _) = hearth_crm::read(crm);
+    story.view.graph = hearth_model::graph::Graph::compile(&model);
     story.view.rules = Rules::new(model, 3);
 }
 

@@ -1,0 +1,109 @@
+//! What a file asks for and no hearthd does yet.
+
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops::Range;
+use hearth_model::{Model, OnFail, Operation, Role};
+
+/// Something that hearthd does not do, and where it is asked for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Beyond {
+    /// Byte range in the file.
+    pub at: Range<usize>,
+    /// What, one line.
+    pub title: String,
+    /// The way out.
+    pub help: &'static str,
+    /// Without it nothing of the file can run as it was meant; else it is done in another way.
+    pub is_refused: bool,
+}
+
+/// Everything that hearthd would do in another way than the file says, or not at all, in file order.
+pub fn beyond_hearthd(model: &Model) -> Vec<Beyond> {
+    let mut found = Vec::new();
+    for unit in &model.units {
+        let meta = unit.meta(&model.defaults);
+        let Some(clone) = &unit.clone else { continue };
+        if unit.has_numbered_instances(&model.defaults) && (meta.promotable == Some(true) || meta.notify == Some(true))
+        {
+            found.push(Beyond {
+                at: clone.id.at.clone(),
+                title: format!(
+                    "`{}`: with promotable or notify, hearthd runs one instance on each node",
+                    clone.id.text
+                ),
+                help: "remove clone-node-max, or define one clone for each further instance",
+                is_refused: true,
+            });
+        }
+    }
+    for (unit, member) in model.primitives().filter(|(_, member)| member.agent.class != "stonith") {
+        let is_promotable = unit.clone.is_some() && unit.meta(&model.defaults).promotable == Some(true);
+        found.extend(member.operations.iter().filter_map(|operation| {
+            Some(Beyond {
+                help: misplaced_on_fail(operation, is_promotable)?,
+                at: member.id.at.clone(),
+                title: format!("`{}`: the on-fail of its {} has no effect", member.id.text, operation.action),
+                is_refused: false,
+            })
+        }));
+        let differ = |promoted: bool| {
+            let monitors = member.operations.iter().filter(|it| it.action == "monitor");
+            let mut policies = monitors.filter(|it| (it.role == Some(Role::Promoted)) == promoted).map(|it| it.on_fail);
+            let first = policies.next().flatten().or(model.operations.on_fail).unwrap_or(OnFail::Restart);
+            policies.any(|policy| policy.or(model.operations.on_fail).unwrap_or(OnFail::Restart) != first)
+        };
+        if differ(false) || differ(true) {
+            found.push(Beyond {
+                at: member.id.at.clone(),
+                title: format!("`{}`: monitors of the same role cannot differ in on-fail", member.id.text),
+                help: "the first on-fail that is written applies to all of them",
+                is_refused: false,
+            });
+        }
+        let is_alone = unit.members.len() == 1 && unit.clone.is_none() && member.agent.class == "ocf";
+        if !is_alone && unit.meta_of(member, &model.defaults).migrates == Some(true) {
+            found.push(Beyond {
+                at: member.id.at.clone(),
+                title: format!("`{}` will be moved by stop and start, not by live migration", member.id.text),
+                help: "live migration works only for an OCF primitive that is not in a group or clone",
+                is_refused: false,
+            });
+        }
+    }
+    found.extend(written_promotion_scores(model));
+    found.sort_by_key(|beyond| beyond.at.start);
+    found
+}
+
+/// Returns the nodes that have a `master-RESOURCE` attribute for a promotable clone. An agent cannot withdraw a score from
+/// the file, so obeying it could promote an outdated instance.
+fn written_promotion_scores(model: &Model) -> impl Iterator<Item = Beyond> {
+    let promotable = model.units.iter().filter(|unit| unit.meta(&model.defaults).promotable == Some(true));
+    let names: BTreeSet<&str> = promotable.flat_map(|unit| &unit.members).map(|it| &*it.id.text).collect();
+    model.nodes.iter().filter_map(move |node| {
+        let is_score = |name: &str| Some(names.contains(name.strip_prefix("master-")?.split(':').next()?));
+        let (name, _) = node.attributes.iter().find(|(name, _)| is_score(name) == Some(true))?;
+        Some(Beyond {
+            at: node.name.at.clone(),
+            title: format!("the promotion score `{name}` of `{}` is ignored", node.name.text),
+            help: "only scores that the agent sets count; to prefer a node, write a location with role=Promoted",
+            is_refused: false,
+        })
+    })
+}
+
+/// Returns an explanation if an operation's `on-fail` does not apply to its action, so that the default is used.
+fn misplaced_on_fail(operation: &Operation, is_promotable: bool) -> Option<&'static str> {
+    match (operation.action.as_str(), operation.on_fail?) {
+        ("stop", OnFail::Stop | OnFail::Standby | OnFail::Demote) => {
+            Some("as in Pacemaker, a stop takes only fence, block, restart or ignore")
+        }
+        ("promote" | "monitor", OnFail::Demote) if is_promotable => None,
+        (_, OnFail::Demote) => Some("on-fail=demote applies to the promote and monitor of a promotable clone"),
+        ("start" | "stop" | "promote" | "demote" | "monitor", _) | (_, OnFail::Restart) => None,
+        _ => Some("on-fail applies to start, stop, promote, demote and monitor"),
+    }
+}

@@ -1,0 +1,223 @@
+//! Option values, and how one option is checked against the option table and stored.
+
+use crate::options::{Context, Lookup, OptionRow, Setter, Support, Values};
+use crate::report::{Report, UNSUPPORTED_OPTION, nearest};
+use alloc::format;
+use alloc::string::ToString;
+use core::ops::Range;
+use core::time::Duration;
+pub(crate) use hearth_model::boolean;
+use hearth_model::{Meta, Model, Operation, Pairs, Role};
+
+/// `20`, `20s`, `5min`, `500ms`, `1h`, `PT5M`; a bare number is seconds.
+pub(crate) fn span(text: &str) -> Option<Duration> {
+    let text = text.trim();
+    if let Some(parts) = text.strip_prefix(['P', 'p']) {
+        return iso_span(parts);
+    }
+    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
+    let number: u64 = text[..digits].parse().ok()?;
+    let each = match text[digits..].trim().to_ascii_lowercase().as_str() {
+        "" | "s" | "sec" | "second" | "seconds" => 1000,
+        "ms" | "msec" => 1,
+        "us" | "usec" => return Some(Duration::from_micros(number)),
+        "m" | "min" | "minute" | "minutes" => 60_000,
+        "h" | "hr" | "hour" | "hours" => 3_600_000,
+        "d" | "day" | "days" => 86_400_000,
+        _ => return None,
+    };
+    Some(Duration::from_millis(number.saturating_mul(each)))
+}
+
+fn iso_span(parts: &str) -> Option<Duration> {
+    let (mut seconds, mut number, mut in_time) = (0u64, None::<u64>, false);
+    for letter in parts.chars() {
+        if let Some(digit) = letter.to_digit(10) {
+            number = Some(number.unwrap_or(0).saturating_mul(10).saturating_add(u64::from(digit)));
+            continue;
+        }
+        let each = match letter.to_ascii_uppercase() {
+            'T' if number.is_none() => {
+                in_time = true;
+                continue;
+            }
+            'D' => 86_400,
+            'W' => 604_800,
+            'H' => 3600,
+            'M' if in_time => 60,
+            'S' => 1,
+            _ => return None,
+        };
+        seconds = seconds.saturating_add(number.take()?.saturating_mul(each));
+    }
+    number.is_none().then(|| Duration::from_secs(seconds))
+}
+
+/// A role in old and new words.
+pub(super) fn role(text: &str) -> Option<Role> {
+    match text.to_ascii_lowercase().as_str() {
+        "master" | "promoted" => Some(Role::Promoted),
+        "slave" | "unpromoted" => Some(Role::Unpromoted),
+        "started" => Some(Role::Started),
+        _ => None,
+    }
+}
+
+/// One NAME=VALUE with its place.
+pub(super) struct Setting<'a> {
+    pub(super) name: &'a str,
+    pub(super) value: &'a str,
+    pub(super) at: Range<usize>,
+}
+
+impl Setting<'_> {
+    /// Looks the option up, and reports it if it is harmless, refused or has an invalid value.
+    pub(super) fn check(&self, context: Context, report: &mut Report) -> Lookup {
+        let lookup = context.lookup(self.name, self.value);
+        match &lookup {
+            Lookup::Found(row) => self.report_support(row, report),
+            Lookup::InvalidValue { expected, is_fatal } => {
+                let title = format!("`{}={}` is invalid: expected {expected}", self.name, self.value);
+                let code = if *is_fatal { "bad-value" } else { UNSUPPORTED_OPTION };
+                report.error(code, &self.at, title, "correct the value, or remove the option to use its default");
+            }
+            Lookup::UnknownName => {}
+        }
+        lookup
+    }
+
+    fn report_support(&self, row: &OptionRow, report: &mut Report) {
+        let option = || match row.values {
+            Values::Any => self.name.to_string(),
+            _ => format!("{}={}", self.name, self.value),
+        };
+        match row.support {
+            Support::Obeyed { .. } => {}
+            Support::Harmless { note } => {
+                report.no_effect((row.names[0], note), &self.at, format!("`{}` has no effect: {note}", option()));
+            }
+            Support::Refused { remedy } => {
+                report.unsupported(UNSUPPORTED_OPTION, &self.at, format!("`{}` is not supported", option()), remedy);
+            }
+        }
+    }
+
+    /// Returns true if the caller should act on this option. Reports every other option, including unknown ones.
+    pub(super) fn is_obeyed(&self, context: Context, report: &mut Report) -> bool {
+        match self.check(context, report) {
+            Lookup::Found(row) => matches!(row.support, Support::Obeyed { .. }),
+            Lookup::InvalidValue { .. } => false,
+            Lookup::UnknownName => {
+                let meant = self.nearest(context).map(|meant| format!("; did you mean `{meant}`?"));
+                let title = format!("`{}` is not supported here{}", self.name, meant.unwrap_or_default());
+                report.unsupported(UNSUPPORTED_OPTION, &self.at, title, "correct it, or remove it");
+                false
+            }
+        }
+    }
+
+    fn nearest(&self, context: Context) -> Option<&'static str> {
+        nearest(self.name, context.rows().flat_map(|row| row.names).copied())
+    }
+
+    /// Reports a name that is a known one with underscores for dashes, as Heartbeat 2 spelled it. Returns true if it is.
+    fn report_underscores(&self, context: Context, report: &mut Report) -> bool {
+        let dashed = self.name.replace('_', "-");
+        let is_known = !matches!(context.lookup(&dashed, self.value), Lookup::UnknownName);
+        if is_known {
+            let title = format!("`{}` is an obsolete spelling, which Pacemaker ignores too", self.name);
+            report.unsupported(UNSUPPORTED_OPTION, &self.at, title, &format!("write `{dashed}`, or remove it"));
+        }
+        is_known
+    }
+
+    /// Stores an unknown option for the agent, unless it is probably a misspelling of a known one.
+    fn pass_to_agent(&self, context: Context, pairs: &mut Pairs, report: &mut Report) {
+        if self.report_underscores(context, report) {
+            return;
+        }
+        if let Some(meant) = self.nearest(context) {
+            let is_obeyed =
+                |row: &OptionRow| row.names.contains(&meant) && matches!(row.support, Support::Obeyed { .. });
+            let code = if context.rows().any(is_obeyed) { "unknown-option" } else { UNSUPPORTED_OPTION };
+            let title = format!("unknown option `{}`; did you mean `{meant}`?", self.name);
+            return report.unsupported(code, &self.at, title, "correct the name: Pacemaker would ignore it silently");
+        }
+        pairs.push((self.name.to_string(), self.value.to_string()));
+        let title = format!("`{}` is not a Pacemaker option; it is only passed to the agent", self.name);
+        report.note("agent-option", &self.at, title, "");
+    }
+
+    /// Stores a meta attribute of a primitive, group or clone.
+    pub(super) fn meta(&self, context: Context, meta: &mut Meta, report: &mut Report) {
+        // Pacemaker treats this value as unset.
+        if self.value == "#default" {
+            return;
+        }
+        match self.check(context, report) {
+            Lookup::Found(OptionRow { setter: Setter::Meta(set), .. }) => set(meta, self.value),
+            Lookup::UnknownName => {
+                let kinds = [(Context::Clone, "clone"), (Context::Group, "group")];
+                let is_known = |other: Context| !matches!(other.lookup(self.name, self.value), Lookup::UnknownName);
+                match kinds.into_iter().find(|(other, _)| is_known(*other)) {
+                    Some((_, kind)) => {
+                        let title = format!("`{}` has no effect here: it is an option of a {kind}", self.name);
+                        report.note("misplaced-option", &self.at, title, &format!("write it on the {kind}"));
+                    }
+                    None => self.pass_to_agent(context, &mut meta.custom, report),
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Stores an attribute of an operation, or of `op_defaults`.
+    pub(super) fn operation(&self, context: Context, operation: &mut Operation, report: &mut Report) {
+        match self.check(context, report) {
+            Lookup::Found(OptionRow { setter: Setter::Operation(set), .. }) => set(operation, self.value),
+            Lookup::UnknownName => self.pass_to_agent(context, &mut operation.params, report),
+            _ => {}
+        }
+    }
+
+    /// Stores a cluster property.
+    pub(super) fn property(&self, model: &mut Model, report: &mut Report) {
+        let context = Context::Property;
+        match self.check(context, report) {
+            Lookup::Found(OptionRow { setter: Setter::Property(set), .. }) => set(model, self.value),
+            Lookup::UnknownName if self.report_underscores(context, report) => {}
+            // Agents keep their state in properties, such as `redis_REPL_INFO`.
+            Lookup::UnknownName if self.name.contains('_') => {
+                let title = format!("`{}` has no effect: it is not a Pacemaker property", self.name);
+                report.note("agent-property", &self.at, title, "an agent that needs it sets it again");
+            }
+            Lookup::UnknownName if !report.counts("unknown-property") => {
+                let meant = self.nearest(context).map(|meant| format!("; did you mean `{meant}`?"));
+                let title = format!("there is no property `{}`{}", self.name, meant.unwrap_or_default());
+                report.unsupported("unknown-property", &self.at, title, "correct its name, or remove it");
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Class, provider and type of an agent; `apache` alone is `ocf:heartbeat:apache`.
+pub(super) fn agent(text: &str) -> Option<hearth_model::Agent> {
+    // pcs prints `ocf::heartbeat:IPaddr2`.
+    let text = text.replacen("::", ":", 1);
+    let mut parts: alloc::vec::Vec<&str> = text.split(':').collect();
+    if parts.iter().any(|part| part.is_empty()) {
+        return None;
+    }
+    let name = parts.pop()?.to_string();
+    let (class, provider) = match parts[..] {
+        [] => ("ocf", "heartbeat"),
+        ["ocf"] => ("ocf", "heartbeat"),
+        [class @ ("lsb" | "systemd" | "service" | "upstart" | "nagios" | "heartbeat")] => (class, ""),
+        [class] if class.eq_ignore_ascii_case("stonith") => ("stonith", ""),
+        [provider] => ("ocf", provider),
+        ["ocf", provider] => ("ocf", provider),
+        _ => return None,
+    };
+    Some(hearth_model::Agent { class: class.to_string(), provider: provider.to_string(), name })
+}

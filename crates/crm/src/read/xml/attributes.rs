@@ -1,0 +1,115 @@
+//! Attribute sets: `<instance_attributes>`, `<meta_attributes>`, `<utilization>` and `<cluster_property_set>`.
+
+use super::Translator;
+use super::input::Tag;
+use super::output::token;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+use hearth_model::Name;
+use hearth_model::Score;
+
+/// The property set that takes precedence over all others.
+const BOOTSTRAP: &str = "cib-bootstrap-options";
+
+/// One attribute set in crm syntax.
+pub(super) struct AttributeSet<'a> {
+    pub(super) source: Tag<'a>,
+    /// The tokens of its rule, from `rule` on; empty if the set always applies.
+    pub(super) rule: Vec<Name>,
+    /// `NAME=VALUE` tokens; never empty.
+    pub(super) pairs: Vec<Name>,
+}
+
+impl<'a> Translator<'a> {
+    /// Resolves references, and sorts sets by precedence. Of two sets with equal scores, Pacemaker 2.1.5 prefers the later one.
+    fn by_precedence(&mut self, sets: Vec<Tag<'a>>) -> Vec<Tag<'a>> {
+        let mut ranked = Vec::new();
+        for set in sets.into_iter().rev() {
+            let Some(set) = self.input.resolve(set) else { continue };
+            match self.input.value(set, "score").map_or(Some(Score::default()), Score::parse) {
+                Some(score) => ranked.push((set.attribute("id") != Some(BOOTSTRAP), Reverse(score), set)),
+                None => self.input.reject(set, "has an invalid score"),
+            }
+        }
+        ranked.sort_by_key(|(is_ordinary, score, _)| (*is_ordinary, *score));
+        ranked.into_iter().map(|(.., set)| set).collect()
+    }
+
+    /// Translates sets in order of precedence. Each inner list takes precedence over the lists after it.
+    ///
+    /// A pair is omitted if an earlier set always overrides it, so the result does not depend on which duplicate a reader
+    /// prefers.
+    pub(super) fn attribute_sets(&mut self, lists: Vec<Vec<Tag<'a>>>) -> Vec<AttributeSet<'a>> {
+        let (mut found, mut fixed) = (Vec::new(), BTreeSet::new());
+        for source in lists.into_iter().flat_map(|sets| self.by_precedence(sets)).collect::<Vec<_>>() {
+            let rule = match self.input.child(source, "rule").map(|rule| self.rule(rule, None)) {
+                Some(Some(rule)) => rule,
+                Some(None) => {
+                    self.input.reject(source, "depends on a rule that is left out");
+                    continue;
+                }
+                None => Vec::new(),
+            };
+            let (mut pairs, mut names) = (Vec::new(), BTreeSet::new());
+            for tag in self.input.children(source, &["nvpair"]) {
+                let Some((name, value)) = self.pair(tag) else { continue };
+                if fixed.contains(&name) || names.contains(&name) {
+                    let set = self.input.value(source, "id").unwrap_or_default();
+                    self.output.comment(&format!("`{name}` of the set `{set}` is overridden by another value."));
+                } else {
+                    pairs.push(token(format!("{name}={value}"), tag));
+                    names.insert(name);
+                }
+            }
+            if rule.is_empty() {
+                fixed.extend(names);
+            }
+            found.extend((!pairs.is_empty()).then_some(AttributeSet { source, rule, pairs }));
+        }
+        found
+    }
+
+    /// Returns the name and the value of an `<nvpair>`, unless it leaves the default in place.
+    fn pair(&mut self, tag: Tag<'a>) -> Option<(String, &'a str)> {
+        let target = self.input.resolve(tag)?;
+        let name = self.input.token(tag, "name").or_else(|| self.input.required(target, "name"))?.text;
+        if name.is_empty() || name.contains('=') || name.starts_with('$') {
+            self.input.reject(tag, "has a name that crm syntax cannot express");
+            return None;
+        }
+        let value = self.input.value(tag, "value").or_else(|| self.input.value(target, "value"));
+        let value = value.filter(|value| !value.eq_ignore_ascii_case("#default"));
+        if value.is_none() {
+            self.output.comment(&format!("`{name}` has no value of its own, so the default applies."));
+        }
+        Some((name, value?))
+    }
+
+    /// Translates the sets called `element` of one object into sections that begin with `keyword`.
+    pub(super) fn own_sections(&mut self, owner: Tag<'a>, element: &str, keyword: &str) -> Vec<Name> {
+        let sets = self.input.children(owner, &[element]);
+        sections(keyword, self.attribute_sets([sets].into()))
+    }
+}
+
+/// Returns one section that begins with `keyword`, or one with a score for each set if any of them has a rule.
+pub(super) fn sections(keyword: &str, mut sets: Vec<AttributeSet<'_>>) -> Vec<Name> {
+    let (mut tokens, count) = (Vec::new(), sets.len());
+    let has_rules = sets.iter().any(|set| !set.rule.is_empty());
+    if !has_rules {
+        sets.sort_by_key(|set| set.source.range().start);
+    }
+    for (index, set) in sets.into_iter().enumerate() {
+        if has_rules || index == 0 {
+            tokens.push(token(keyword, set.source));
+        }
+        if has_rules && count > 1 {
+            tokens.push(token(format!("{}:", count - index), set.source));
+        }
+        tokens.extend(set.rule.into_iter().chain(set.pairs));
+    }
+    tokens
+}

@@ -1,0 +1,193 @@
+//! Location, colocation, order and ticket constraints, and their resource sets.
+
+use super::Translator;
+use super::input::Tag;
+use super::output::{suffixed, token};
+use crate::read::values::boolean;
+use alloc::format;
+use alloc::vec;
+use alloc::vec::Vec;
+use hearth_model::Name;
+use hearth_model::Score;
+
+/// A `<resource_set>` with at least one member.
+struct ResourceSet<'a> {
+    source: Tag<'a>,
+    members: Vec<Name>,
+    sequential: bool,
+    require_all: bool,
+}
+
+impl<'a> Translator<'a> {
+    pub(super) fn constraint(&mut self, tag: Tag<'a>) {
+        let Some(id) = self.input.name(tag, "id") else { return };
+        let (keyword, body) = match tag.tag_name().name() {
+            "rsc_location" => ("location", self.location(tag)),
+            "rsc_colocation" => ("colocation", self.colocation(tag)),
+            "rsc_order" => ("order", self.order(tag)),
+            _ => ("rsc_ticket", self.ticket(tag)),
+        };
+        match body {
+            Some(body) => self.emit(tag, [token(keyword, tag), id].into_iter().chain(body).collect()),
+            None => self.input.reject(tag, "is incomplete, or a part of it is left out"),
+        }
+    }
+
+    fn location(&mut self, tag: Tag<'a>) -> Option<Vec<Name>> {
+        let (mut tokens, mut role, mut score) = (Vec::new(), self.input.option(tag, "role"), None);
+        if tag.has_attribute("rsc") {
+            tokens.push(self.input.name(tag, "rsc")?);
+        } else if let Some(pattern) = self.input.token(tag, "rsc-pattern") {
+            tokens.push(Name { text: format!("/{}/", pattern.text), at: pattern.at });
+        } else {
+            let sets = self.resource_sets(tag)?;
+            role = self.common_option(&sets, "role").or(role);
+            score = self.common_option(&sets, "score").and_then(|_| self.input.token(sets[0].source, "score"));
+            tokens.push(token("{", tag));
+            tokens.extend(sets.into_iter().flat_map(|set| set.members));
+            tokens.push(token("}", tag));
+        }
+        if !tag.has_attribute("node") && role.take().is_some_and(|role| role.text != "role=Started") {
+            self.output
+                .comment("Pacemaker ignores the role of a location that has rules: only a rule's own role counts.");
+        }
+        tokens.extend(role.into_iter().chain(self.input.option(tag, "resource-discovery")));
+        if tag.has_attribute("node") {
+            let own = self.input.token(tag, "score");
+            let score = score.or(own).or_else(|| self.input.required(tag, "score"))?;
+            tokens.extend([suffixed(score, ":"), self.input.required(tag, "node")?]);
+            return Some(tokens);
+        }
+        let rules = self.input.children(tag, &["rule"]);
+        for rule in &rules {
+            tokens.extend(self.rule(*rule, Some("0"))?);
+        }
+        (!rules.is_empty()).then_some(tokens)
+    }
+
+    fn colocation(&mut self, tag: Tag<'a>) -> Option<Vec<Name>> {
+        let mut score = self.input.token(tag, "score").unwrap_or_else(|| token("0", tag));
+        let members = if tag.has_attribute("rsc") {
+            vec![self.member(tag, "rsc", "rsc-role")?, self.member(tag, "with-rsc", "with-rsc-role")?]
+        } else {
+            let mut sets = self.resource_sets(tag)?;
+            score = self.effective_option(&sets, "score", score);
+            let is_single = sets.len() == 1;
+            for set in &mut sets {
+                // With `listed`, each member follows the next one instead of the previous one.
+                let is_reversed = set.source.attribute("ordering") == Some("listed")
+                    && set.sequential
+                    && set.members.len() > 1
+                    && Score::parse(&score.text) > Some(Score::default());
+                if is_single || !is_reversed {
+                    self.input.accept(set.source, &["ordering"]);
+                }
+                if is_single && is_reversed {
+                    set.members.reverse();
+                }
+            }
+            self.spell_sets(sets, "role")
+        };
+        let mut tokens: Vec<Name> = [suffixed(score, ":")].into_iter().chain(members).collect();
+        tokens.extend(["node-attribute", "influence"].into_iter().filter_map(|key| self.input.option(tag, key)));
+        Some(tokens)
+    }
+
+    fn order(&mut self, tag: Tag<'a>) -> Option<Vec<Name>> {
+        let score = self.input.token(tag, "score");
+        let mut kind = self.input.token(tag, "kind").or(score).unwrap_or_else(|| token("Mandatory", tag));
+        let members = if tag.has_attribute("first") {
+            let pair = [self.member(tag, "first", "first-action")?, self.member(tag, "then", "then-action")?];
+            pair.into_iter().chain(self.input.option(tag, "require-all")).collect()
+        } else {
+            let sets = self.resource_sets(tag)?;
+            kind = self.effective_option(&sets, "kind", kind);
+            // Pacemaker ignores these in an order of sets.
+            self.input.accept(tag, &["require-all"]);
+            sets.iter().for_each(|set| self.input.accept(set.source, &["score", "ordering", "role"]));
+            self.spell_sets(sets, "action")
+        };
+        Some([suffixed(kind, ":")].into_iter().chain(members).chain(self.input.option(tag, "symmetrical")).collect())
+    }
+
+    fn ticket(&mut self, tag: Tag<'a>) -> Option<Vec<Name>> {
+        let mut tokens = vec![suffixed(self.input.name(tag, "ticket")?, ":")];
+        if tag.has_attribute("rsc") {
+            tokens.push(self.member(tag, "rsc", "rsc-role")?);
+        } else {
+            let sets = self.resource_sets(tag)?;
+            tokens.extend(sets.into_iter().flat_map(|set| self.set_members(set, "role")));
+        }
+        tokens.extend(self.input.option(tag, "loss-policy"));
+        Some(tokens)
+    }
+
+    /// Returns `RESOURCE[:ROLE]` or `RESOURCE[:ACTION]`, from two attributes.
+    fn member(&mut self, tag: Tag<'a>, resource: &str, qualifier: &str) -> Option<Name> {
+        let suffix = self.input.value(tag, qualifier).map(|text| format!(":{text}")).unwrap_or_default();
+        Some(suffixed(self.input.name(tag, resource)?, &suffix))
+    }
+
+    /// Returns the sets of a constraint, or `None` if it has none or one of them is invalid.
+    fn resource_sets(&mut self, constraint: Tag<'a>) -> Option<Vec<ResourceSet<'a>>> {
+        let mut sets = Vec::new();
+        for tag in self.input.children(constraint, &["resource_set"]) {
+            let source = self.input.resolve(tag)?;
+            let members = self.input.children(source, &["resource_ref"]);
+            let members: Vec<Name> = members.into_iter().map(|it| self.input.name(it, "id")).collect::<Option<_>>()?;
+            let mut flag = |key| self.input.value(source, key).map_or(Some(true), boolean);
+            let (sequential, require_all) = (flag("sequential")?, flag("require-all")?);
+            sets.push((!members.is_empty()).then_some(ResourceSet { source, members, sequential, require_all })?);
+        }
+        (!sets.is_empty()).then_some(sets)
+    }
+
+    /// Returns an option on which all sets agree. Otherwise it stays unused, and is reported.
+    fn common_option(&mut self, sets: &[ResourceSet<'a>], key: &str) -> Option<Name> {
+        let is_common = sets.iter().all(|set| set.source.attribute(key) == sets[0].source.attribute(key));
+        sets.iter().filter(|_| is_common).filter_map(|set| self.input.option(set.source, key)).last()
+    }
+
+    /// Returns the score or kind of a constraint, which a lone set may override. crm syntax has no other way to override it, so
+    /// a different value in one of several sets stays unused, and is reported.
+    fn effective_option(&mut self, sets: &[ResourceSet<'a>], key: &str, of_constraint: Name) -> Name {
+        if let [set] = sets {
+            return self.input.token(set.source, key).unwrap_or(of_constraint);
+        }
+        for set in sets.iter().filter(|set| set.source.attribute(key) == Some(&of_constraint.text)) {
+            self.input.accept(set.source, &[key]);
+        }
+        of_constraint
+    }
+
+    fn set_members(&mut self, set: ResourceSet<'a>, qualifier: &str) -> Vec<Name> {
+        let qualified = |member| match self.input.value(set.source, qualifier) {
+            Some(text) => suffixed(member, &format!(":{text}")),
+            None => member,
+        };
+        set.members.into_iter().map(qualified).collect()
+    }
+
+    /// Returns the tokens of all sets. A sequential set needs no brackets, unless it would merge with the set before it or the
+    /// constraint would read as a pair: in a colocation, a pair has the opposite direction.
+    fn spell_sets(&mut self, sets: Vec<ResourceSet<'a>>, qualifier: &str) -> Vec<Name> {
+        let mut tokens = Vec::new();
+        let mut may_be_bare = sets.len() > 1 || sets[0].members.len() > 2;
+        for set in sets {
+            let (source, sequential, require_all) = (set.source, set.sequential, set.require_all);
+            let members = self.set_members(set, qualifier);
+            let is_bare = may_be_bare && sequential && require_all;
+            may_be_bare = !is_bare;
+            if is_bare {
+                tokens.extend(members);
+                continue;
+            }
+            let (open, close) = if require_all { ("(", ")") } else { ("[", "]") };
+            tokens.push(token(open, source));
+            tokens.extend(members);
+            tokens.extend(sequential.then(|| token("sequential=true", source)));
+            tokens.push(token(close, source));
+        }
+        tokens
+    }
+}

@@ -1,0 +1,174 @@
+//! Translation of a CIB, as `cibadmin -Q` and `pcs cluster cib` print it, into crm syntax.
+//!
+//! The translation is syntactic: only the crm reader interprets options, so XML and its translation cannot mean different
+//! things. The XML is read through [`Input`], which reports every element and attribute that the translation did not use.
+
+mod attributes;
+mod cluster;
+mod constraints;
+mod input;
+mod output;
+mod resources;
+mod rules;
+
+use crate::Complaint;
+use crate::report::Report;
+use alloc::collections::BTreeMap;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::ops::Range;
+use input::{Input, Tag};
+use output::Output;
+use roxmltree::{Document, Error};
+
+/// Attributes of `<cib>` that describe the document or the running cluster, not the configuration.
+const BOOKKEEPING: [&str; 12] = [
+    "admin_epoch",
+    "epoch",
+    "num_updates",
+    "validate-with",
+    "crm_feature_set",
+    "have-quorum",
+    "dc-uuid",
+    "cib-last-written",
+    "update-origin",
+    "update-client",
+    "update-user",
+    "execution-date",
+];
+
+/// A CIB in crm syntax.
+#[derive(Clone, Debug, Default)]
+pub struct Translation {
+    /// The definitions, one per line.
+    pub text: String,
+    /// Everything that the text lacks, with positions in the XML. The translation is complete if this is empty.
+    pub complaints: Vec<Complaint>,
+    /// The offset of each token in the text, in ascending order, with its source in the XML.
+    origins: Vec<(usize, Range<usize>)>,
+}
+
+impl Translation {
+    /// Returns the part of the XML that the token at this offset of the text came from.
+    pub fn origin(&self, offset: usize) -> Range<usize> {
+        let after = self.origins.partition_point(|(start, _)| *start <= offset);
+        self.origins.get(after.saturating_sub(1)).map_or(0..0, |(_, origin)| origin.clone())
+    }
+}
+
+/// Returns true if the text is XML rather than crm syntax.
+pub fn is_xml(text: &str) -> bool {
+    text.trim_start_matches('\u{feff}').trim_start().starts_with('<')
+}
+
+/// Translates a CIB into crm syntax. The status section is not configuration, and is skipped.
+pub fn translate(xml: &str) -> Translation {
+    let mut report = Report::default();
+    let mut translation = Translation::default();
+    match Document::parse(xml) {
+        Ok(document) => {
+            let mut translator =
+                Translator { input: Input::new(&document), output: Output::default(), inherited: BTreeMap::new() };
+            if let Some(configuration) = translator.find_configuration(document.root_element(), &mut report) {
+                translator.configuration(configuration);
+                translator.input.finish(&mut report);
+                (translation.text, translation.origins) = translator.output.finish();
+            }
+        }
+        Err(error) => report_syntax_error(xml, &error, &mut report),
+    }
+    Translation { complaints: report.finish(), ..translation }
+}
+
+fn report_syntax_error(text: &str, error: &Error, report: &mut Report) {
+    let place = error.pos();
+    let line = text.split_inclusive('\n').take((place.row as usize).saturating_sub(1)).map(str::len).sum::<usize>();
+    let column = text[line..].char_indices().nth((place.col as usize).saturating_sub(1));
+    let at = column.map_or(text.len(), |(at, _)| line + at);
+    let title = match error {
+        Error::DtdDetected => "a DOCTYPE is not supported".to_string(),
+        other => format!("this XML is malformed or incomplete: {other}"),
+    };
+    report.error("bad-xml", &(at..at), title, "export it again: cibadmin -Q > FILE");
+}
+
+/// The state of one translation. Each kind of definition has its methods in a module of its own.
+struct Translator<'a> {
+    input: Input<'a>,
+    output: Output,
+    /// The parameter sets of groups and clones by the element's offset, so that a large group is searched only once.
+    inherited: BTreeMap<usize, Vec<Tag<'a>>>,
+}
+
+impl<'a> Translator<'a> {
+    fn find_configuration(&mut self, root: Tag<'a>, report: &mut Report) -> Option<Tag<'a>> {
+        let found = match root.tag_name().name() {
+            "cib" => {
+                self.input.accept(root, &BOOKKEEPING);
+                self.input.children(root, &["status"]).into_iter().for_each(|status| self.input.skip(status));
+                self.input.child(root, "configuration")
+            }
+            "configuration" => Some(root),
+            _ => None,
+        };
+        if found.is_none() {
+            let title = format!("`<{}>` contains no cluster configuration", root.tag_name().name());
+            report.error("bad-xml", &root.range(), title, "export it with: cibadmin -Q > FILE");
+        }
+        found
+    }
+
+    /// Returns the elements with one of these names in all sections called `section`.
+    fn section(&mut self, configuration: Tag<'a>, section: &str, names: &[&str]) -> Vec<Tag<'a>> {
+        let sections = self.input.children(configuration, &[section]);
+        sections.into_iter().flat_map(|tag| self.input.children(tag, names)).collect()
+    }
+
+    fn configuration(&mut self, configuration: Tag<'a>) {
+        for node in self.section(configuration, "nodes", &["node"]) {
+            self.node(node);
+        }
+        let kinds = ["template", "primitive", "group", "clone", "master", "bundle"];
+        let resources = self.section(configuration, "resources", &kinds);
+        self.resources(&resources);
+        for tag in self.section(configuration, "tags", &["tag"]) {
+            self.tag(tag);
+        }
+        let kinds = ["rsc_location", "rsc_colocation", "rsc_order", "rsc_ticket"];
+        for constraint in self.section(configuration, "constraints", &kinds) {
+            self.constraint(constraint);
+        }
+        let levels = self.section(configuration, "fencing-topology", &["fencing-level"]);
+        self.fencing_topology(&levels);
+        for (section, set, keyword) in [
+            ("crm_config", "cluster_property_set", "property"),
+            ("rsc_defaults", "meta_attributes", "rsc_defaults"),
+            ("op_defaults", "meta_attributes", "op_defaults"),
+        ] {
+            let sets = self.section(configuration, section, &[set]);
+            self.settings(keyword, sets);
+        }
+        for alert in self.section(configuration, "alerts", &["alert"]) {
+            self.alert(alert);
+        }
+        // An empty section loses nothing. Its content has no translation, and is reported element by element.
+        self.section(configuration, "acls", &[]);
+        if resources::needs_commit(&resources) {
+            self.output.comment("`commit` keeps the resources in this order, which decides ties in placement.");
+            self.emit(configuration, [output::token("commit", configuration)].into());
+        }
+    }
+
+    /// Writes the definition that `source` translates to, after the description and the comments of `source`.
+    fn emit(&mut self, source: Tag<'a>, tokens: Vec<hearth_model::Name>) {
+        for comment in self.input.comments(source) {
+            self.output.comment(comment);
+        }
+        for token in self.output.definition(tokens) {
+            let name = token.text.split_once('=').map_or("this value".to_string(), |(name, _)| format!("`{name}`"));
+            let title = format!("{name} contains a character that crm syntax cannot express, and is left out");
+            self.input.leave_out(&token.at, title, "remove line breaks, control characters and invisible characters");
+        }
+    }
+}

@@ -1,0 +1,7 @@
+//! The integration tests of `hearth-crm`.
+
+mod options;
+mod pasted;
+mod reader;
+mod stop_time;
+mod xml;

@@ -1,0 +1,36 @@
+//! The longest chain of stops, which sizes `self_fence`.
+
+use hearth_model::graph::Graph;
+use hearth_types::*;
+
+fn longest_stop(constraints: &str) -> u64 {
+    let text = format!(
+        "primitive a Dummy op stop timeout=10\nprimitive b Dummy op stop timeout=20\nprimitive c Dummy op stop timeout=40\n{constraints}"
+    );
+    let group = |name: &str| {
+        let spec = ResourceSpec {
+            id: name.into(),
+            class: AgentClass::Heartbeat,
+            agent: "ocf:heartbeat:Dummy".into(),
+            args: Vec::new(),
+            kind: ResourceKind::Script,
+            owns: Default::default(),
+            timeouts: OpTimeouts::default(),
+            monitor: None,
+            on_stop_fail: OnStopFail::Block,
+            wire_check: true,
+        };
+        GroupSpec { id: name.into(), preferred: Vec::new(), resources: vec![spec] }
+    };
+    let model = ResourceModel { groups: ["a", "b", "c"].map(group).into(), ..ResourceModel::default() };
+    Graph::compile(&hearth_crm::read(&text).0).longest_stop(&model).as_secs()
+}
+
+/// Harm: the node is reset in the middle of an ordered stop that was going well.
+#[test]
+fn ordered_stops_add_up() {
+    assert_eq!(longest_stop(""), 40);
+    assert_eq!(longest_stop("order o Mandatory: a b c"), 70);
+    assert_eq!(longest_stop("order o Mandatory: a b\norder p Optional: a c"), 50);
+    assert_eq!(longest_stop("order o Mandatory: a c symmetrical=false"), 40);
+}

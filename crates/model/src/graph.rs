@@ -1,0 +1,326 @@
+//! The resource graph: which actions wait for which, which resources are managed, and how each is monitored.
+//!
+//! [`Graph::compile`] derives it from a parsed `resources.crm`. From protocol version 6 on the cluster state holds it;
+//! before that each node uses its own file. The order within a group, and that between a clone instance and its
+//! promoted role, are not edges. The compiler guarantees that, together with them, neither starts nor stops wait in a cycle.
+
+mod checks;
+mod cycles;
+mod operations;
+mod orders;
+mod prerequisites;
+mod stop_time;
+
+use crate::{Model, Strategy, is_true};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use hearth_types::{NodeName, ResourceSpec, plain_name};
+use serde::{Deserialize, Serialize};
+
+pub use checks::{FAILBACK_ATTRIBUTE, NodeCheck, NodeChecks};
+pub use operations::{Operation, Operations};
+
+/// A resource in one role. Promotion is the start of the promoted vertex, and demotion is its stop.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Vertex {
+    /// The name of the primitive.
+    pub resource: String,
+    /// True for the promoted role.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub promoted: bool,
+}
+
+impl Vertex {
+    /// Returns the vertex that a resource of the cluster state is an instance of.
+    pub fn of(spec: &ResourceSpec) -> Vertex {
+        let (resource, promoted) = vertex_name(spec);
+        Vertex { resource: resource.into(), promoted }
+    }
+}
+
+/// Returns the name of the primitive behind a resource of the cluster state, and whether it is the promoted role.
+pub fn vertex_name(spec: &ResourceSpec) -> (&str, bool) {
+    if spec.is_copy() { plain_name(spec.id.as_str()) } else { (spec.id.as_str(), false) }
+}
+
+/// An action on a vertex.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Action {
+    /// Start or promotion.
+    Start,
+    /// Stop or demotion.
+    Stop,
+}
+
+/// How strictly an action waits for the action at the other end of an edge.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Strength {
+    /// A start requires the other vertex to be running, or waits for its stop however long that takes. A stop waits for a
+    /// dependent, which is made to stop.
+    Mandatory,
+    /// A start requires one of the vertices whose edges have this number (`require-all=false`).
+    AnyOf(usize),
+    /// The action waits only if the other action is going to happen anyway.
+    Optional,
+    /// The action waits only while the other action is in progress (`kind=Serialize`).
+    Exclusive,
+}
+
+/// An action that another action waits for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Edge {
+    /// The vertex that acts first.
+    pub other: Vertex,
+    /// Its action.
+    pub action: Action,
+    /// How strictly it is waited for.
+    pub strength: Strength,
+    /// Only the instance on the same node counts, because the two are colocated, anti-colocated or interleaved.
+    pub same_node: bool,
+    /// The waiting vertex stops whenever the other one stops or restarts.
+    pub propagates: bool,
+    /// The action waits for every instance on other nodes that is about to act. This is false for the ordinary mandatory order
+    /// after a single instance, which [`Edges::remote_dependents`] covers.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub awaits_peers: bool,
+}
+
+/// The edges of one vertex.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Edges {
+    /// The actions that its start waits for.
+    pub start: Vec<Edge>,
+    /// The actions that its stop waits for.
+    pub stop: Vec<Edge>,
+    /// The vertices that stop with it: the reverse of all edges with [`Edge::propagates`].
+    pub dependents: Vec<Vertex>,
+    /// Those of them that may be running on another node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remote_dependents: Vec<Vertex>,
+    /// The start of a vertex that may be on another node waits for it.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_awaited_remotely: bool,
+    /// An action on another node may wait for its pending actions, so its node reports which ones to expect.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_observed: bool,
+}
+
+impl Edges {
+    /// Returns the actions that an action of this vertex waits for.
+    pub fn before(&self, action: Action) -> &[Edge] {
+        match action {
+            Action::Start => &self.start,
+            Action::Stop => &self.stop,
+        }
+    }
+}
+
+/// Whether Hearth may act on a resource. A later variant is more restrictive.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Management {
+    /// Monitored and recovered.
+    #[default]
+    Managed,
+    /// Monitored, but never started, stopped or moved.
+    Unmanaged,
+    /// Neither monitored nor acted on.
+    Maintenance,
+}
+
+/// What the configuration says about one primitive.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Resource {
+    management: Management,
+    /// For the started role, then the promoted role.
+    roles: [(Edges, Operations); 2],
+    /// Its neighbours in its group.
+    #[serde(default)]
+    previous: Option<String>,
+    #[serde(default)]
+    next: Option<String>,
+    /// It counts against the capacity of its node.
+    #[serde(default)]
+    uses_capacity: bool,
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    is_promotable: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Compiled {
+    resources: BTreeMap<String, Resource>,
+    /// `maintenance-mode=true`.
+    in_maintenance: bool,
+    /// Nodes with the attribute `maintenance`.
+    nodes_in_maintenance: BTreeSet<NodeName>,
+    #[serde(default)]
+    checks: NodeChecks,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    failback_delay: Option<core::time::Duration>,
+}
+
+/// The resource graph. Clones share it.
+#[derive(Clone, Debug, Default, Eq, Serialize, Deserialize)]
+pub struct Graph(Arc<Compiled>);
+
+impl PartialEq for Graph {
+    fn eq(&self, other: &Graph) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || self.0 == other.0
+    }
+}
+
+/// The node attribute that puts a node into maintenance.
+pub const MAINTENANCE_ATTRIBUTE: &str = "maintenance";
+
+impl Graph {
+    /// Compiles a model. An order that would close a cycle is dropped, optional orders first.
+    pub fn compile(model: &Model) -> Graph {
+        let mut resources = BTreeMap::new();
+        let members = model.units.iter().flat_map(|unit| (0..unit.members.len()).map(move |at| (unit, at)));
+        for (unit, position) in members {
+            let member = &unit.members[position];
+            // Maintenance of a group or clone covers members that say `maintenance=false` themselves.
+            let shells = unit.group.iter().chain(&unit.clone);
+            let meta = unit.meta_of(member, &model.defaults);
+            let mut maintenance = shells.map(|shell| shell.meta.maintenance).chain([meta.maintenance]);
+            let management = match (maintenance.any(|it| it == Some(true)), meta.managed) {
+                (true, _) => Management::Maintenance,
+                (false, Some(false)) => Management::Unmanaged,
+                (false, _) => Management::Managed,
+            };
+            let role = |promoted| (Edges::default(), Operations::compile(member, &meta, &model.operations, promoted));
+            let is_promotable = unit.clone.is_some() && unit.meta(&model.defaults).promotable == Some(true);
+            let roles = [role(false), if is_promotable { role(true) } else { Default::default() }];
+            let name = |position: Option<usize>| Some(unit.members.get(position?)?.id.text.clone());
+            let (previous, next) = (name(position.checked_sub(1)), name(Some(position + 1)));
+            let uses_capacity =
+                model.properties.strategy != Strategy::Default && member.needs.iter().any(|(_, amount)| *amount > 0);
+            let resource = Resource { management, roles, previous, next, uses_capacity, is_promotable };
+            resources.insert(member.id.text.clone(), resource);
+        }
+        let is_set = |(name, value): &(String, String)| name == MAINTENANCE_ATTRIBUTE && is_true(value);
+        let nodes = model.nodes.iter().filter(|node| node.attributes.iter().any(is_set));
+        let mut compiled = Compiled {
+            resources,
+            in_maintenance: model.properties.maintenance == Some(true),
+            nodes_in_maintenance: nodes.map(|node| NodeName::new(&node.name.text)).collect(),
+            ..Compiled::default()
+        };
+        for (vertex, action, edge) in orders::compile(model) {
+            compiled.insert(&vertex, action, edge);
+        }
+        Graph(Arc::new(compiled))
+    }
+
+    /// Returns true if resources.crm contributes nothing to the graph.
+    pub fn is_empty(&self) -> bool {
+        self.0.resources.is_empty() && !self.0.in_maintenance && self.0.nodes_in_maintenance.is_empty()
+    }
+
+    /// Returns the edges of a resource, or `None` if the configuration does not name it.
+    pub fn edges(&self, spec: &ResourceSpec) -> Option<&Edges> {
+        self.role(spec).map(|(edges, _)| edges)
+    }
+
+    /// Returns the operations of a resource, or `None` if the configuration does not name it.
+    pub fn operations(&self, spec: &ResourceSpec) -> Option<&Operations> {
+        self.role(spec).map(|(_, operations)| operations)
+    }
+
+    fn role(&self, spec: &ResourceSpec) -> Option<&(Edges, Operations)> {
+        if self.0.resources.is_empty() {
+            return None;
+        }
+        let (name, promoted) = vertex_name(spec);
+        self.0.resources.get(name).map(|resource| &resource.roles[usize::from(promoted)])
+    }
+
+    /// Returns the management mode of a resource, apart from the maintenance of its node.
+    pub fn management(&self, spec: &ResourceSpec) -> Management {
+        if self.0.in_maintenance {
+            return Management::Maintenance;
+        }
+        self.0.resources.get(vertex_name(spec).0).map_or(Management::Managed, |resource| resource.management)
+    }
+
+    /// Returns true if a resource counts against the capacity of its node. A promotion takes no further capacity.
+    pub fn uses_capacity(&self, spec: &ResourceSpec) -> bool {
+        let (name, promoted) = vertex_name(spec);
+        !promoted && self.0.resources.get(name).is_some_and(|resource| resource.uses_capacity)
+    }
+
+    /// Returns true for an instance or a promoted role of a promotable clone.
+    pub fn is_promotable(&self, spec: &ResourceSpec) -> bool {
+        self.0.resources.get(vertex_name(spec).0).is_some_and(|resource| resource.is_promotable)
+    }
+
+    /// Returns true with `maintenance-mode=true`.
+    pub fn is_in_maintenance(&self) -> bool {
+        self.0.in_maintenance
+    }
+
+    /// Returns true if a node is in maintenance. `attribute` is its [`MAINTENANCE_ATTRIBUTE`] in the cluster state.
+    pub fn is_node_in_maintenance(&self, node: &NodeName, attribute: Option<&str>) -> bool {
+        self.0.nodes_in_maintenance.contains(node) || attribute.is_some_and(is_true)
+    }
+
+    /// Returns this graph with the stop order of resources that only `previous` has and for which `is_active` holds, so that a
+    /// removed resource still stops in order. An edge that would close a cycle is dropped.
+    #[must_use]
+    pub fn with_orphans_of(&self, previous: &Graph, is_active: impl Fn(&str) -> bool) -> Graph {
+        let is_orphan = |name: &str| !self.0.resources.contains_key(name) && is_active(name);
+        if !previous.0.resources.keys().any(|name| is_orphan(name)) {
+            return self.clone();
+        }
+        let mut merged = Compiled::clone(&self.0);
+        for (name, resource) in previous.0.resources.iter().filter(|(name, _)| is_orphan(name)) {
+            let roles = resource.roles.clone().map(|(_, operations)| (Edges::default(), operations));
+            merged.resources.insert(name.clone(), Resource { roles, ..Resource::default() });
+        }
+        let mut stops = cycles::Waits::default();
+        self.0.stop_edges().for_each(|(vertex, edge)| stops.add(&vertex, &edge.other));
+        for (vertex, edge) in previous.0.stop_edges() {
+            let has_orphan = is_orphan(&vertex.resource) || is_orphan(&edge.other.resource);
+            if has_orphan && stops.add_if_acyclic(&vertex, &edge.other) {
+                let edge = Edge { strength: Strength::Optional, awaits_peers: !edge.same_node, ..edge.clone() };
+                merged.insert(&vertex, Action::Stop, edge);
+            }
+        }
+        Graph(Arc::new(merged))
+    }
+}
+
+impl Compiled {
+    fn edges_mut(&mut self, vertex: &Vertex) -> Option<&mut Edges> {
+        self.resources.get_mut(&vertex.resource).map(|resource| &mut resource.roles[usize::from(vertex.promoted)].0)
+    }
+
+    fn insert(&mut self, vertex: &Vertex, action: Action, edge: Edge) {
+        if let Some(other) = self.edges_mut(&edge.other).filter(|_| edge.propagates) {
+            other.dependents.push(vertex.clone());
+            other.remote_dependents.extend((!edge.same_node).then(|| vertex.clone()));
+        }
+        if let Some(other) = self.edges_mut(&edge.other) {
+            other.is_awaited_remotely |= edge.action == Action::Start && !edge.same_node;
+            other.is_observed |= edge.awaits_peers || edge.strength == Strength::Exclusive;
+        }
+        if let Some(edges) = self.edges_mut(vertex) {
+            match action {
+                Action::Start => edges.start.push(edge),
+                Action::Stop => edges.stop.push(edge),
+            }
+        }
+    }
+
+    /// Returns every stop that waits for another stop to complete.
+    fn stop_edges(&self) -> impl Iterator<Item = (Vertex, &Edge)> {
+        let roles = self.resources.iter().flat_map(|(name, resource)| {
+            [false, true].map(|promoted| (name, promoted, &resource.roles[usize::from(promoted)].0.stop))
+        });
+        roles.flat_map(|(name, promoted, edges)| {
+            let waits = edges.iter().filter(|edge| edge.action == Action::Stop && edge.strength != Strength::Exclusive);
+            waits.map(move |edge| (Vertex { resource: name.clone(), promoted }, edge))
+        })
+    }
+}

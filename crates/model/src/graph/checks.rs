@@ -1,0 +1,83 @@
+//! Checks that run on every node and choose among the nodes of a group.
+
+use crate::graph::{Compiled, Graph};
+use crate::is_true;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+use hearth_types::GroupId;
+use hearth_types::resource::check::Schedule;
+use serde::{Deserialize, Serialize};
+
+/// The node attribute that is true once the node has been ready for the failback delay.
+pub const FAILBACK_ATTRIBUTE: &str = "ready-for-failback";
+
+const FAILURE_PREFIX: &str = "no: ";
+
+/// The checks of each group that has any.
+pub type NodeChecks = BTreeMap<GroupId, Vec<NodeCheck>>;
+
+/// A check whose result is a node attribute in the cluster state, so that a failover never waits for it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeCheck {
+    /// The name of the attribute.
+    pub attribute: String,
+    /// True if a failure bans the node. Otherwise the group only prefers the nodes on which most checks pass.
+    pub is_required: bool,
+    /// How each node runs it.
+    #[serde(default, skip_serializing_if = "Schedule::is_default")]
+    pub schedule: Schedule,
+}
+
+impl NodeCheck {
+    /// Returns true if an attribute holds the result of a check.
+    pub fn is_attribute(name: &str) -> bool {
+        name.starts_with("needs::") || name.starts_with("prefers::")
+    }
+
+    /// Returns the value of the attribute for a result.
+    pub fn value(result: Result<(), &str>) -> String {
+        result.map_or_else(|reason| [FAILURE_PREFIX, reason].concat(), |()| "yes".into())
+    }
+
+    /// Returns the reason for a failure, given the value of the attribute.
+    pub fn reason(value: &str) -> Option<&str> {
+        value.strip_prefix(FAILURE_PREFIX)
+    }
+
+    /// Returns whether the check passes, given the value of its attribute. `None` means that the node has not reported it.
+    pub fn result(value: Option<&str>) -> Option<bool> {
+        value.map(is_true)
+    }
+}
+
+impl Graph {
+    /// Returns this graph with these node checks.
+    #[must_use]
+    pub fn with_checks(self, checks: NodeChecks) -> Graph {
+        Graph(Arc::new(Compiled { checks, ..Arc::unwrap_or_clone(self.0) }))
+    }
+
+    /// Returns this graph with the time of `auto_failback on TIME`.
+    #[must_use]
+    pub fn with_failback_delay(self, failback_delay: Option<Duration>) -> Graph {
+        Graph(Arc::new(Compiled { failback_delay, ..Arc::unwrap_or_clone(self.0) }))
+    }
+
+    /// Returns how long a node must have been ready before groups return to it.
+    pub fn failback_delay(&self) -> Option<Duration> {
+        self.0.failback_delay
+    }
+
+    /// Returns true if the graph has neither resources nor node checks nor a failback delay.
+    pub fn is_default(&self) -> bool {
+        self.is_empty() && self.0.checks.is_empty() && self.0.failback_delay.is_none()
+    }
+
+    /// Returns the node checks of all groups.
+    pub fn checks(&self) -> &NodeChecks {
+        &self.0.checks
+    }
+}

@@ -1,0 +1,77 @@
+//! A directed graph of actions that wait for each other.
+
+use crate::graph::Vertex;
+use alloc::collections::BTreeMap;
+use alloc::vec;
+use alloc::vec::Vec;
+
+/// Which vertices each vertex waits for.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Waits {
+    numbers: BTreeMap<Vertex, usize>,
+    awaited: Vec<Vec<usize>>,
+}
+
+impl Waits {
+    /// Returns the number of a vertex, adding the vertex if it is new.
+    pub(crate) fn number(&mut self, vertex: &Vertex) -> usize {
+        if let Some(number) = self.numbers.get(vertex) {
+            return *number;
+        }
+        self.numbers.insert(vertex.clone(), self.awaited.len());
+        self.awaited.push(Vec::new());
+        self.awaited.len() - 1
+    }
+
+    /// Returns the numbers of the vertices that a vertex waits for.
+    pub(crate) fn awaited(&self, number: usize) -> &[usize] {
+        &self.awaited[number]
+    }
+
+    pub(crate) fn add(&mut self, waiter: &Vertex, awaited: &Vertex) {
+        let (waiter, awaited) = (self.number(waiter), self.number(awaited));
+        self.awaited[waiter].push(awaited);
+    }
+
+    /// Adds an edge unless it closes a cycle, and returns true if it was added.
+    pub(crate) fn add_if_acyclic(&mut self, waiter: &Vertex, awaited: &Vertex) -> bool {
+        let (waiter, awaited) = (self.number(waiter), self.number(awaited));
+        let (mut open, mut seen) = (vec![awaited], vec![false; self.awaited.len()]);
+        while let Some(number) = open.pop() {
+            if number == waiter {
+                return false;
+            }
+            if !core::mem::replace(&mut seen[number], true) {
+                open.extend(&self.awaited[number]);
+            }
+        }
+        self.awaited[waiter].push(awaited);
+        true
+    }
+
+    /// Returns the vertex numbers, each before all that it waits for. Vertices in or behind a cycle are missing.
+    pub(crate) fn sorted(&self) -> Vec<usize> {
+        let mut waiters = vec![0_usize; self.awaited.len()];
+        self.awaited.iter().flatten().for_each(|number| waiters[*number] += 1);
+        let mut sorted: Vec<usize> = (0..waiters.len()).filter(|number| waiters[*number] == 0).collect();
+        let mut next = 0;
+        while let Some(number) = sorted.get(next).copied() {
+            next += 1;
+            for awaited in &self.awaited[number] {
+                waiters[*awaited] -= 1;
+                if waiters[*awaited] == 0 {
+                    sorted.push(*awaited);
+                }
+            }
+        }
+        sorted
+    }
+
+    pub(crate) fn has_cycle(&self) -> bool {
+        self.sorted().len() < self.awaited.len()
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.awaited.len()
+    }
+}

@@ -1,0 +1,139 @@
+//! The `op` definitions of a resource in one role.
+
+use crate::{Meta, Operation as Written, Primitive, Role};
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::time::Duration;
+use hearth_types::{OpAction, ResourceSpec};
+use serde::{Deserialize, Serialize};
+
+/// The operation parameter that selects the depth of a monitor. Agents read it without the prefix of parameters.
+const CHECK_LEVEL: &str = "OCF_CHECK_LEVEL";
+
+/// One `op` definition, with `op_defaults` applied.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Operation {
+    /// The period of a recurring monitor; zero for all other operations.
+    pub interval: Duration,
+    /// The timeout, if one is configured.
+    pub timeout: Option<Duration>,
+    /// The wait before a recurring monitor first runs.
+    pub start_delay: Duration,
+    /// Environment variables for the agent, by full name.
+    pub variables: Vec<(String, String)>,
+}
+
+/// The operations of a resource in one role.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Operations {
+    /// The enabled recurring monitors, shortest interval first. `None` if none is configured, so that the default applies.
+    monitors: Option<Vec<Operation>>,
+    /// The operations that have settings and do not recur.
+    others: Vec<(OpAction, Operation)>,
+    /// Environment variables for every operation.
+    variables: Vec<(String, String)>,
+}
+
+impl Operations {
+    pub(crate) fn compile(member: &Primitive, meta: &Meta, defaults: &Written, promoted: bool) -> Operations {
+        let is_recurring = |written: &&Written| written.action == "monitor" && !written.interval.is_zero();
+        let in_role = |promoted: bool| -> Vec<&Written> {
+            let recurring = member.operations.iter().filter(is_recurring);
+            recurring.filter(|written| (written.role == Some(Role::Promoted)) == promoted).collect()
+        };
+        // Without a monitor of its own, the promoted role is monitored like the unpromoted one.
+        let written = Some(in_role(promoted)).filter(|own| !own.is_empty()).unwrap_or_else(|| in_role(false));
+        let enabled = written.iter().filter(|written| written.enabled.or(defaults.enabled) != Some(false));
+        let mut monitors: Vec<Operation> = enabled.map(|written| compile(written, defaults)).collect();
+        monitors.sort_by_key(|monitor| monitor.interval);
+        let (start, stop) = if promoted { ("promote", "demote") } else { ("start", "stop") };
+        let names: [(OpAction, &[&str]); 7] = [
+            (OpAction::Start, &[start]),
+            (OpAction::Stop, &[stop]),
+            (OpAction::Probe, &["monitor"]),
+            (OpAction::Notify, &["notify"]),
+            (OpAction::MigrateTo, &["migrate_to"]),
+            (OpAction::MigrateFrom, &["migrate_from"]),
+            (OpAction::Reload, &["reload-agent", "reload"]),
+        ];
+        let other = |(action, names): (OpAction, &[&str])| {
+            let is_named = |written: &&Written| names.contains(&written.action.as_str()) && !is_recurring(written);
+            let mut operation =
+                compile(member.operations.iter().find(is_named).unwrap_or(&Written::default()), defaults);
+            (operation.interval, operation.start_delay) = (Duration::ZERO, Duration::ZERO);
+            let has_own_timeout = member.operations.iter().filter(is_named).any(|written| written.timeout.is_some());
+            if action == OpAction::Probe && !has_own_timeout {
+                operation.timeout = monitors.first().and_then(|monitor| monitor.timeout).or(operation.timeout);
+            }
+            (operation != Operation::default()).then_some((action, operation))
+        };
+        let others = names.into_iter().filter_map(other).collect();
+        let variable = |(name, value): &(String, String)| (meta_variable(&name.replace('-', "_")), value.clone());
+        Operations {
+            monitors: (!written.is_empty()).then_some(monitors),
+            others,
+            variables: meta.custom.iter().map(variable).collect(),
+        }
+    }
+
+    /// Returns a resource with the monitor period and the timeouts of these operations.
+    pub fn applied_to(&self, spec: &ResourceSpec) -> ResourceSpec {
+        let mut spec = spec.clone();
+        if let Some(monitors) = &self.monitors {
+            spec.monitor = monitors.first().map(|monitor| monitor.interval);
+        }
+        let timeout = |action| self.of(action).and_then(|operation| operation.timeout);
+        let monitor = self.monitors.iter().flatten().next().and_then(|monitor| monitor.timeout);
+        let timeouts = &mut spec.timeouts;
+        timeouts.start = timeout(OpAction::Start).unwrap_or(timeouts.start);
+        timeouts.stop = timeout(OpAction::Stop).unwrap_or(timeouts.stop);
+        timeouts.monitor = monitor.or(timeout(OpAction::Probe)).unwrap_or(timeouts.monitor);
+        spec
+    }
+
+    /// Returns the settings of an operation that does not recur, if it has any.
+    pub fn of(&self, action: OpAction) -> Option<&Operation> {
+        self.others.iter().find(|(known, _)| *known == action).map(|(_, operation)| operation)
+    }
+
+    /// Returns the recurring monitors if they need more than [`Operations::applied_to`] expresses, and nothing otherwise.
+    pub fn explicit_monitors(&self) -> &[Operation] {
+        let monitors = self.monitors.as_deref().unwrap_or_default();
+        let mut all = monitors.iter().chain(self.others.iter().map(|(_, operation)| operation));
+        let is_special = |operation: &Operation| !operation.start_delay.is_zero() || !operation.variables.is_empty();
+        if monitors.len() > 1 || all.any(is_special) { monitors } else { &[] }
+    }
+
+    /// Returns the environment variables for one operation.
+    pub fn variables(&self, operation: Option<&Operation>) -> Vec<(String, String)> {
+        let mut variables = self.variables.clone();
+        if let Some(operation) = operation {
+            variables.extend(operation.variables.iter().cloned());
+            if !operation.interval.is_zero() {
+                variables.push((meta_variable("interval"), operation.interval.as_millis().to_string()));
+            }
+        }
+        variables
+    }
+}
+
+fn meta_variable(name: &str) -> String {
+    format!("OCF_RESKEY_CRM_meta_{name}")
+}
+
+fn compile(written: &Written, defaults: &Written) -> Operation {
+    let mut variables = Vec::new();
+    for (name, value) in defaults.params.iter().chain(&written.params) {
+        variables.push((format!("OCF_RESKEY_{name}"), value.clone()));
+        if name == CHECK_LEVEL {
+            variables.push((name.clone(), value.clone()));
+        }
+    }
+    Operation {
+        interval: written.interval,
+        timeout: written.timeout.or(defaults.timeout),
+        start_delay: written.start_delay.or(defaults.start_delay).unwrap_or_default(),
+        variables,
+    }
+}

@@ -1,0 +1,274 @@
+//! Compiles order constraints, and the orders that anti-colocations imply, into edges.
+
+use crate::graph::cycles::Waits;
+use crate::graph::{Action, Edge, Strength, Vertex};
+use crate::{Action as Written, After, Constraint, Follows, Kind, Model, Name, Order, Role, Score};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec;
+use alloc::vec::Vec;
+
+/// An action of a vertex, and an edge that it waits for.
+type Wait = (Vertex, Action, Edge);
+
+/// A unit in one role: its index in the model, and whether the role is the promoted one.
+type UnitRole = (usize, bool);
+
+/// One end of an order: a whole unit or one of its members.
+#[derive(Clone, Copy)]
+struct End {
+    unit: UnitRole,
+    member: Option<usize>,
+    action: Action,
+}
+
+impl End {
+    fn inverse(self) -> End {
+        End { action: if self.action == Action::Start { Action::Stop } else { Action::Start }, ..self }
+    }
+}
+
+/// The properties of an [`Edge`] apart from its ends.
+#[derive(Clone, Copy)]
+struct Tie {
+    strength: Strength,
+    same_node: bool,
+    propagates: bool,
+    awaits_peers: bool,
+}
+
+struct Compiler<'a> {
+    model: &'a Model,
+    /// The unit of each name, and the member if the name is that of a primitive.
+    names: BTreeMap<&'a str, (usize, Option<usize>)>,
+    /// For each unit, the units that must run on a node where it runs.
+    followers: BTreeMap<UnitRole, Vec<UnitRole>>,
+    /// The transitive closure of `followers`, for the units that were asked about.
+    colocated: BTreeMap<UnitRole, BTreeSet<UnitRole>>,
+    waits: Vec<Wait>,
+}
+
+/// Returns the edges of all order constraints.
+pub(crate) fn compile(model: &Model) -> Vec<Wait> {
+    let mut compiler = Compiler::new(model);
+    for (number, constraint) in model.constraints.iter().enumerate() {
+        match constraint {
+            Constraint::Order(order) => order.pairs(|pair| compiler.add_pair(order, number, &pair)),
+            Constraint::Together(apart) if apart.score == Score::NEVER => {
+                apart.pairs(|pair| compiler.keep_apart(&pair))
+            }
+            _ => {}
+        }
+    }
+    let mut waits = core::mem::take(&mut compiler.waits);
+    for action in [Action::Start, Action::Stop] {
+        drop_cycles(&mut waits, action, compiler.implicit_waits(action));
+    }
+    waits
+}
+
+/// Removes the edges between two actions of one kind that close a cycle. For the other edges, see
+/// [`crate::graph::Graph::prerequisites`].
+fn drop_cycles(waits: &mut Vec<Wait>, action: Action, mut acyclic: Waits) {
+    let can_deadlock =
+        |(_, own, edge): &Wait| *own == action && edge.action == action && edge.strength != Strength::Exclusive;
+    let mut all = acyclic.clone();
+    waits.iter().filter(|wait| can_deadlock(wait)).for_each(|(vertex, _, edge)| all.add(vertex, &edge.other));
+    if all.has_cycle() {
+        waits.sort_by_key(|(_, _, edge)| edge.strength == Strength::Optional);
+        waits.retain(|wait| !can_deadlock(wait) || acyclic.add_if_acyclic(&wait.0, &wait.2.other));
+    }
+}
+
+impl<'a> Compiler<'a> {
+    fn new(model: &'a Model) -> Compiler<'a> {
+        let mut names = BTreeMap::new();
+        for (index, unit) in model.units.iter().enumerate() {
+            names.extend(unit.names().map(|name| (name.text.as_str(), (index, None))));
+            let members = unit.members.iter().enumerate();
+            names.extend(members.map(|(position, member)| (member.id.text.as_str(), (index, Some(position)))));
+        }
+        let (followers, colocated) = (BTreeMap::new(), BTreeMap::new());
+        let mut compiler = Compiler { model, names, followers, colocated, waits: Vec::new() };
+        compiler.collect_colocations();
+        compiler
+    }
+
+    fn collect_colocations(&mut self) {
+        let mut followers: BTreeMap<UnitRole, Vec<UnitRole>> = BTreeMap::new();
+        for unit in (0..self.model.units.len()).filter(|unit| self.is_promotable(*unit)) {
+            followers.entry((unit, false)).or_default().push((unit, true));
+        }
+        let unit_role = |name: &Name, role: Option<Role>| {
+            let (unit, _) = *self.names.get(name.text.as_str())?;
+            Some((unit, role == Some(Role::Promoted) && self.is_promotable(unit)))
+        };
+        for constraint in &self.model.constraints {
+            let Constraint::Together(together) = constraint else { continue };
+            if together.score != Score::MUST {
+                continue;
+            }
+            together.pairs(|pair| {
+                let follower = unit_role(pair.follower, pair.follower_role);
+                if let Some((follower, leader)) = follower.zip(unit_role(pair.leader, pair.leader_role)) {
+                    followers.entry(leader).or_default().push(follower);
+                }
+            });
+        }
+        self.followers = followers;
+    }
+
+    fn is_promotable(&self, unit: usize) -> bool {
+        let unit = &self.model.units[unit];
+        unit.clone.is_some() && unit.meta(&self.model.defaults).promotable == Some(true)
+    }
+
+    fn end(&self, name: &Name, action: Written) -> Option<End> {
+        let (unit, member) = *self.names.get(name.text.as_str())?;
+        let promoted = matches!(action, Written::Promote | Written::Demote) && self.is_promotable(unit);
+        let action = if matches!(action, Written::Start | Written::Promote) { Action::Start } else { Action::Stop };
+        Some(End { unit: (unit, promoted), member, action })
+    }
+
+    fn vertex(&self, (unit, promoted): UnitRole, member: usize) -> Vertex {
+        Vertex { resource: self.model.units[unit].members[member].id.text.clone(), promoted }
+    }
+
+    fn vertices(&self, end: End) -> Vec<Vertex> {
+        let all = 0..self.model.units[end.unit.0].members.len();
+        end.member.map_or(all, |member| member..member + 1).map(|member| self.vertex(end.unit, member)).collect()
+    }
+
+    /// Returns the member with which an end's action begins, or with which it completes.
+    fn member_of(&self, end: End, completes: bool) -> Vertex {
+        let last = self.model.units[end.unit.0].members.len() - 1;
+        let is_last = (end.action == Action::Start) == completes;
+        self.vertex(end.unit, end.member.unwrap_or(if is_last { last } else { 0 }))
+    }
+
+    /// Returns true if `then` needs the instance of `first` on its own node. A unit that is no clone has only one instance, so
+    /// the question does not arise.
+    fn needs_local_instance(&mut self, first: UnitRole, then: UnitRole, is_choice: bool) -> bool {
+        let (units, defaults) = (&self.model.units, &self.model.defaults);
+        if units[first.0].clone.is_none() {
+            return false;
+        }
+        let is_interleaved = units[then.0].clone.is_some() && units[then.0].meta(defaults).interleave == Some(true);
+        // An instance that waits for a promotion elsewhere may run beside any instance.
+        // `require-all=false` and `clone-min` count the instances of all nodes.
+        let counts_instances = is_choice || units[first.0].meta(defaults).min_instances.is_some_and(|min| min > 0);
+        if is_interleaved && !first.1 && !counts_instances {
+            return true;
+        }
+        let followers = &self.followers;
+        let colocated = self.colocated.entry(first).or_insert_with(|| {
+            let (mut found, mut open) = (BTreeSet::new(), vec![first]);
+            while let Some(unit) = open.pop() {
+                open.extend(followers.get(&unit).into_iter().flatten().filter(|follower| found.insert(**follower)));
+            }
+            found
+        });
+        colocated.contains(&then)
+    }
+
+    fn add_pair(&mut self, order: &Order, number: usize, pair: &After<'_>) {
+        let Some((first, then)) = self.end(pair.first, pair.action).zip(self.end(pair.then, pair.then_action)) else {
+            return;
+        };
+        if order.kind == Kind::Serialize {
+            return self.serialize(first, then);
+        }
+        let is_start_order = first.action == Action::Start && then.action == Action::Start;
+        let is_choice = pair.is_choice && is_start_order;
+        let same_node = match (first.action, then.action) {
+            (Action::Start, Action::Start) => self.needs_local_instance(first.unit, then.unit, is_choice),
+            (Action::Stop, Action::Stop) => {
+                self.needs_local_instance(first.unit, then.unit, false)
+                    || self.needs_local_instance(then.unit, first.unit, false)
+            }
+            _ => false,
+        };
+        let is_mandatory = order.kind == Kind::Mandatory && !is_choice;
+        let propagates = is_mandatory && is_start_order && order.and_back;
+        let has_one_predecessor = self.model.units[first.unit.0].clone.is_none();
+        let awaits_peers = !(same_node || is_choice || (propagates && has_one_predecessor));
+        // Only a start can be made to wait for good, unless the stop of a predecessor forces that of its dependent.
+        let strength = |then: End| match is_mandatory && (propagates || then.action == Action::Start) {
+            true => Strength::Mandatory,
+            false => Strength::Optional,
+        };
+        let forward = if is_choice { Strength::AnyOf(number) } else { strength(then) };
+        self.add(first, then, Tie { strength: forward, same_node, propagates, awaits_peers });
+        if order.and_back {
+            let same_node = match (first.action, then.action) {
+                (Action::Stop, Action::Stop) => self.needs_local_instance(then.unit, first.unit, false),
+                _ => same_node,
+            };
+            let awaits_peers = !same_node && (awaits_peers || is_choice);
+            let tie = Tie { strength: strength(first.inverse()), same_node, propagates: false, awaits_peers };
+            self.add(then.inverse(), first.inverse(), tie);
+        }
+    }
+
+    fn add(&mut self, first: End, then: End, Tie { strength, same_node, propagates, awaits_peers }: Tie) {
+        let (other, action) = (self.member_of(first, true), first.action);
+        let edge = Edge { other, action, strength, same_node, propagates, awaits_peers };
+        // A mandatory order reaches the other members through the group. Any other order must also hold if only they act.
+        let is_inherited = first.action == then.action && strength != Strength::Optional;
+        let waiting = if is_inherited { vec![self.member_of(then, false)] } else { self.vertices(then) };
+        self.waits.extend(waiting.into_iter().map(|vertex| (vertex, then.action, edge.clone())));
+    }
+
+    /// Lets neither resource start on a node before the other one has stopped there.
+    fn keep_apart(&mut self, pair: &Follows<'_>) {
+        let end = |name: &Name, role: Option<Role>| match role {
+            Some(Role::Unpromoted) => None,
+            Some(Role::Promoted) => self.end(name, Written::Promote),
+            Some(Role::Started) | None => self.end(name, Written::Start),
+        };
+        let ends = end(pair.follower, pair.follower_role).zip(end(pair.leader, pair.leader_role));
+        let tie = Tie { strength: Strength::Mandatory, same_node: true, propagates: false, awaits_peers: false };
+        if let Some((one, other)) = ends.filter(|(one, other)| one.unit.0 != other.unit.0) {
+            self.add(one.inverse(), other, tie);
+            self.add(other.inverse(), one, tie);
+        }
+    }
+
+    /// Lets no start or stop of one end overlap a start or stop of the other. Of two that start together, `first` begins.
+    fn serialize(&mut self, first: End, then: End) {
+        let same_node = self.needs_local_instance(first.unit, then.unit, false);
+        let tie = Tie { strength: Strength::Optional, same_node, propagates: false, awaits_peers: !same_node };
+        self.add(first, then, tie);
+        let (firsts, thens) = (self.vertices(first), self.vertices(then));
+        let pairs = firsts.iter().flat_map(|one| thens.iter().flat_map(move |other| [(one, other), (other, one)]));
+        for (vertex, other) in pairs {
+            for own in [Action::Start, Action::Stop] {
+                let (other, strength) = (other.clone(), Strength::Exclusive);
+                let edge =
+                    Edge { other, action: own, strength, same_node: true, propagates: false, awaits_peers: false };
+                self.waits.push((vertex.clone(), own, edge));
+            }
+        }
+    }
+
+    /// Returns the waits within groups and between roles.
+    fn implicit_waits(&self, action: Action) -> Waits {
+        let mut waits = Waits::default();
+        let mut add = |first: Vertex, then: Vertex| match action {
+            Action::Start => waits.add(&then, &first),
+            Action::Stop => waits.add(&first, &then),
+        };
+        for (index, unit) in self.model.units.iter().enumerate() {
+            let is_promotable = self.is_promotable(index);
+            for member in 0..unit.members.len() {
+                for promoted in [false, true].into_iter().filter(|promoted| member > 0 && (is_promotable || !promoted))
+                {
+                    add(self.vertex((index, promoted), member - 1), self.vertex((index, promoted), member));
+                }
+                if is_promotable {
+                    add(self.vertex((index, false), member), self.vertex((index, true), member));
+                }
+            }
+        }
+        waits
+    }
+}

@@ -1,0 +1,46 @@
+//! Finds the actions that must complete before another one can.
+//!
+//! Starts cannot wait for each other in a cycle, and neither can stops. A cycle therefore needs a stop that waits for a start.
+//! Whether it closes depends on which actions are pending, so it can only be ruled out when the stop is due.
+
+use crate::graph::{Action, Graph, Strength, Vertex};
+use alloc::collections::BTreeSet;
+use alloc::vec;
+use alloc::vec::Vec;
+
+impl Graph {
+    /// Returns the pending actions that an action waits for, directly or indirectly, together with the action itself.
+    pub fn prerequisites(
+        &self,
+        vertex: &Vertex,
+        action: Action,
+        is_pending: impl Fn(&Vertex, Action) -> bool,
+    ) -> Vec<(Vertex, Action)> {
+        let (mut open, mut seen, mut found) = (vec![(vertex.clone(), action)], BTreeSet::new(), Vec::new());
+        while let Some((vertex, action)) = open.pop() {
+            let Some(resource) = self.0.resources.get(&vertex.resource) else { continue };
+            if !seen.insert((vertex.clone(), action)) {
+                continue;
+            }
+            let (edges, is_pending) = (&resource.roles[usize::from(vertex.promoted)].0, is_pending(&vertex, action));
+            let (neighbour, other_role) = match action {
+                Action::Start => (&resource.previous, vertex.promoted),
+                Action::Stop => (&resource.next, !vertex.promoted),
+            };
+            open.extend(neighbour.iter().map(|name| (Vertex { resource: name.clone(), ..vertex }, action)));
+            open.extend(other_role.then(|| (Vertex { promoted: !vertex.promoted, ..vertex.clone() }, action)));
+            // A stop also waits for the dependents of an inactive dependent.
+            let awaited = edges.before(action).iter().filter(|edge| match edge.strength {
+                Strength::Exclusive => false,
+                Strength::Mandatory if (action, edge.action) == (Action::Stop, Action::Stop) => true,
+                _ => is_pending,
+            });
+            open.extend(awaited.map(|edge| (edge.other.clone(), edge.action)));
+            if is_pending {
+                open.extend((action == Action::Start).then(|| (vertex.clone(), Action::Stop)));
+                found.push((vertex, action));
+            }
+        }
+        found
+    }
+}

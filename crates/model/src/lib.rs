@@ -1,0 +1,27 @@
+//! The resource model: resources, groups, clones and constraints, and the [`graph`] of their ordered actions.
+//!
+//! The crate has no parser, and decides no placement.
+#![no_std]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod compare;
+mod date;
+mod evaluate;
+pub mod graph;
+mod health;
+mod model;
+mod pairs;
+mod recovery;
+mod rules;
+mod score;
+
+pub use compare::Numbers;
+pub use date::{Defaults, Field, Moment, When, parse_date_test};
+pub use evaluate::{boolean, built_in_attribute, is_true};
+pub use health::{HealthStrategy, NodeHealth};
+pub use model::*;
+pub use pairs::{After, Follows};
+pub use rules::Rules;
+pub use score::Score;

@@ -1,0 +1,216 @@
+//! What does not run after all, because something that must run first does not.
+
+use crate::score::cluster::{Edge, Kind, Needs};
+use crate::score::place::{Because, Placing, Running};
+use alloc::vec;
+use alloc::vec::Vec;
+use hearth_model::Role;
+
+/// Why a primitive does not run though it has a place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Down {
+    /// It is not to run.
+    Stopped,
+    /// It has failed too often there.
+    Failed,
+    /// It cannot run where its group does.
+    Apart,
+    /// A member of its group before it does not run.
+    Member,
+    /// That unit must run first.
+    After(usize),
+}
+
+struct Orders<'a, 'b> {
+    placing: &'b mut Placing<'a>,
+    running: Vec<Running>,
+    down: Vec<Option<Down>>,
+    /// By unit: orders in which it comes first.
+    first: Vec<Vec<usize>>,
+    changed: Vec<usize>,
+    is_queued: Vec<bool>,
+    /// By unit: it should be promoted, but a constraint prevents that.
+    is_demoted: Vec<bool>,
+}
+
+/// Takes away what may not run, and says where the rest does, and why something does not.
+pub(crate) fn settle(placing: &mut Placing<'_>) -> (Vec<Running>, Vec<Option<Down>>) {
+    let cluster = placing.cluster;
+    let running = placing.running();
+    let mut down: Vec<Option<Down>> = cluster.stopped.iter().map(|stopped| stopped.then_some(Down::Stopped)).collect();
+    for (member, down) in down.iter_mut().enumerate() {
+        if down.is_none() && running[member].is_empty() && cluster.unmanaged[member] {
+            *down = Some(Down::Stopped);
+        }
+    }
+    for piece in cluster.pieces.iter().filter(|piece| !piece.is_clone) {
+        let Some((node, _)) = running[piece.members.start].first().copied() else { continue };
+        let left_out = piece.members.clone().find(|member| running[*member].is_empty() && down[*member].is_none());
+        if let Some(member) = left_out {
+            let is_closed = placing.facts.closed.contains(&(member, node));
+            down[member] = Some(if is_closed { Down::Failed } else { Down::Apart });
+        }
+    }
+    let mut first = vec![Vec::new(); cluster.pieces.len()];
+    for (at, needs) in cluster.needs.iter().enumerate() {
+        first[needs.first.0].push(at);
+    }
+    let changed = (0..cluster.pieces.len()).rev().collect();
+    let (is_queued, is_demoted) = (vec![true; cluster.pieces.len()], vec![false; cluster.pieces.len()]);
+    let mut orders = Orders { placing, running, down, first, changed, is_queued, is_demoted };
+    while let Some(unit) = orders.changed.pop() {
+        orders.is_queued[unit] = false;
+        orders.spread(unit);
+    }
+    let Orders { mut running, down, .. } = orders;
+    for (member, _) in down.iter().enumerate().filter(|(_, down)| down.is_some()) {
+        running[member].clear();
+    }
+    (running, down)
+}
+
+impl Orders<'_, '_> {
+    fn runs(&self, (unit, member): (usize, Option<usize>), promoted: bool) -> bool {
+        let members = self.placing.cluster.pieces[unit].members.clone();
+        let members = member.map_or(members, |member| member..member + 1);
+        let needed = self.placing.cluster.pieces[unit].min_instances.max(1);
+        let is_there = |member: usize| {
+            let counts = |(_, is_promoted): &&(usize, bool)| *is_promoted || !promoted;
+            self.running[member].iter().filter(counts).count() >= needed
+        };
+        members.into_iter().all(|member| self.down[member].is_none() && is_there(member))
+    }
+
+    /// Whether something else runs that will do as well.
+    fn has_another(&self, needs: &Needs) -> bool {
+        let is_like = |other: &&Needs| other.choice == needs.choice && other.then == needs.then;
+        let mut others = self.placing.cluster.needs.iter().filter(is_like);
+        needs.choice.is_some() && others.any(|other| self.runs(other.first, other.promoted))
+    }
+
+    /// An order that says nothing of stops leaves alone what runs, and copies that look at those beside them alone.
+    fn is_left(&self, needs: &Needs) -> bool {
+        let cluster = self.placing.cluster;
+        let (first, then) = (&cluster.pieces[needs.first.0], &cluster.pieces[needs.then.0]);
+        let now = &self.placing.facts.now;
+        let members = needs.then.1.map_or(then.members.clone(), |member| member..member + 1);
+        let stays =
+            |member: usize| self.running[member].iter().all(|(node, _)| now[member].iter().any(|(at, _)| at == node));
+        let is_beside = first.is_clone && then.is_clone && then.interleave && first.min_instances == 0;
+        !needs.and_back && needs.choice.is_none() && (is_beside || members.into_iter().all(stays))
+    }
+
+    fn queue(&mut self, unit: usize) {
+        if !core::mem::replace(&mut self.is_queued[unit], true) {
+            self.changed.push(unit);
+        }
+    }
+
+    fn take_down(&mut self, (unit, member): (usize, Option<usize>), why: Down) {
+        let members = self.placing.cluster.pieces[unit].members.clone();
+        for member in member.map_or(members, |member| member..member + 1) {
+            if self.down[member].is_none() {
+                self.down[member] = Some(why);
+                self.queue(unit);
+            }
+        }
+    }
+
+    /// Nodes where all of a unit runs.
+    fn nodes(&self, unit: usize, promoted: bool) -> Vec<usize> {
+        let members = self.placing.cluster.pieces[unit].members.clone();
+        let last = &self.running[members.end - 1];
+        last.iter().filter(|(_, is_promoted)| *is_promoted || !promoted).map(|(node, _)| *node).collect()
+    }
+
+    /// An interleaved clone that needs another one runs only where that one does.
+    fn keep_beside(&mut self, needs: &Needs) {
+        let pieces = &self.placing.cluster.pieces;
+        let (first, then) = (&pieces[needs.first.0], &pieces[needs.then.0]);
+        let is_beside = first.is_clone && then.is_clone && then.interleave && needs.and_back;
+        if !is_beside || first.min_instances > 0 || !then.managed || needs.choice.is_some() {
+            return;
+        }
+        let there = self.nodes(needs.first.0, needs.promoted);
+        // Who waits with its promotion alone may run beside any copy.
+        let copies = self.nodes(needs.first.0, needs.promoted && !needs.then_promoted);
+        let (mut lost, mut changed) = (Vec::new(), false);
+        for member in then.members.clone() {
+            self.running[member].retain_mut(|(node, promoted)| {
+                changed |= *promoted && !there.contains(node);
+                *promoted &= there.contains(node);
+                lost.extend((!copies.contains(node)).then_some(*node));
+                copies.contains(node)
+            });
+        }
+        changed |= !lost.is_empty();
+        let because = Because::Beside(needs.first.0);
+        lost.dedup();
+        lost.into_iter()
+            .for_each(|node| self.placing.note(needs.then.0, node, -crate::score::arithmetic::INFINITY, because));
+        if changed {
+            self.queue(needs.then.0);
+        }
+    }
+
+    /// Everything that the state of a unit means for itself and for others.
+    fn spread(&mut self, unit: usize) {
+        let cluster = self.placing.cluster;
+        let piece = &cluster.pieces[unit];
+        let mut is_broken = false;
+        for member in piece.members.clone() {
+            is_broken |= self.down[member].is_some();
+            if is_broken && self.down[member].is_none() {
+                self.down[member] = Some(Down::Member);
+            }
+        }
+        for at in core::mem::take(&mut self.first[unit]) {
+            let needs = cluster.needs[at];
+            if self.runs(needs.first, needs.promoted) || self.has_another(&needs) || self.is_left(&needs) {
+                self.first[unit].push(at);
+                self.keep_beside(&needs);
+            } else if needs.then_promoted {
+                self.demote(needs.then.0);
+            } else {
+                self.take_down(needs.then, Down::After(unit));
+            }
+        }
+        if self.is_demoted[unit] {
+            self.block_followers(unit, |edge| edge.leader_role == Some(Role::Promoted));
+        }
+        // Who should start and cannot takes along who must follow it.
+        let is_stuck = |member: usize| match self.down[member] {
+            Some(Down::After(_)) => true,
+            _ if piece.is_clone || !piece.comes_first => false,
+            Some(_) => true,
+            None => self.running[member].is_empty(),
+        };
+        if cluster.items[piece.item].kind != Kind::Group && piece.members.clone().all(is_stuck) {
+            self.block_followers(unit, |_| true);
+        }
+    }
+
+    /// Keeps the followers of a unit's mandatory colocations from reaching their colocated role.
+    fn block_followers(&mut self, unit: usize, applies: fn(&Edge) -> bool) {
+        let cluster = self.placing.cluster;
+        let edges = cluster.items[cluster.pieces[unit].item].ties.leads.iter().map(|at| &cluster.edges[*at]);
+        for edge in edges.filter(|edge| edge.weight >= crate::score::arithmetic::INFINITY && applies(edge)) {
+            match edge.follower_role {
+                Some(Role::Promoted) => self.demote(cluster.place(edge.follower).0),
+                _ => self.take_down(cluster.place(edge.follower), Down::After(unit)),
+            }
+        }
+    }
+
+    /// Cancels the promotion of every instance of a unit.
+    fn demote(&mut self, unit: usize) {
+        let mut changed = false;
+        for member in self.placing.cluster.pieces[unit].members.clone() {
+            self.running[member].iter_mut().for_each(|(_, promoted)| changed |= core::mem::take(promoted));
+        }
+        if changed {
+            self.is_demoted[unit] = true;
+            self.queue(unit);
+        }
+    }
+}
