@@ -53,6 +53,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("ledger", &["types", "wire", "cib"]),
     ("executor", &["types", "model", "cib"]),
     ("scheduler", &["types", "model", "cib"]),
+    ("forecast", &["types", "model", "config", "control", "cib", "fencer", "scheduler"]),
     ("dryrun", &["types", "model", "crm", "config", "cib", "executor", "scheduler"]),
     (
         "controller",
@@ -68,6 +69,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "ledger",
             "scheduler",
             "fencer",
+            "forecast",
             "executor",
         ],
     ),
@@ -103,7 +105,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "wire",
             "config",
             "control",
-            "fencer",
+            "forecast",
             "model",
             "crm",
             "scheduler",
@@ -151,6 +153,7 @@ const CORE: &[&str] = &[
     "fencer",
     "slots",
     "executor",
+    "forecast",
     "dryrun",
 ];
 

@@ -22,8 +22,8 @@ what to use instead.
 
 /// Of its manual page.
 pub(crate) const RESOURCE_HELP: &str = "\
-usage: crm_resource [-r NAME] [-N NODE] --move | --cleanup | --list | --why
-       crm_resource -r NAME -N NODE [--promoted] --ban | --clear
+usage: crm_resource [-r NAME] --cleanup | --list | --why
+       crm_resource -r NAME [-N NODE] [--promoted] --move | --ban | --clear
        crm_resource -r NAME --locate | [--meta] --get-parameter PARAMETER
 
 Hearth emulates this Pacemaker tool. The commands above run their Hearth equivalents; any other command prints
@@ -125,22 +125,19 @@ fn of_options(words: &[&str]) -> Option<Vec<String>> {
             "-B" | "--ban" => verb = Some("ban"),
             "-U" | "--clear" => verb = Some("unban"),
             "--promoted" | "--master" => role = Some("role=Promoted"),
-            "-Q" | "--quiet" => {}
+            // Every command waits for its result.
+            "-Q" | "--quiet" | "--wait" => {}
             _ => return None,
         }
     }
-    if let Some(verb @ ("ban" | "unban")) = verb {
-        return Some(ban(verb == "ban", resource?, node?, role));
-    }
-    let name = resource.into_iter().map(str::to_owned);
+    let command = |verb: &str| Some([verb].into_iter().chain(resource).chain(node).map(str::to_owned).collect());
     match (verb?, node) {
-        _ if role.is_some() => None,
-        ("move", node) => {
-            let node = node.into_iter().map(str::to_owned);
-            resource.map(|_| ["move".to_owned()].into_iter().chain(name).chain(node).collect())
-        }
-        (_, Some(_)) => None,
-        (verb, None) => Some([verb.to_owned()].into_iter().chain(name).collect()),
+        (verb @ ("ban" | "unban"), Some(node)) => Some(ban(verb == "ban", resource?, node, role)),
+        // The name of a promotable clone stands for its promoted role.
+        ("move" | "ban", _) => resource.and(command("move")),
+        ("unban", None) => resource.and(command("clear")),
+        (verb, None) if role.is_none() => command(verb),
+        _ => None,
     }
 }
 
@@ -156,6 +153,25 @@ fn ban(adds: bool, resource: &str, node: &str, role: Option<&str>) -> Vec<String
         line.push(&id);
     }
     line.into_iter().map(str::to_owned).collect()
+}
+
+/// Returns the command that removes all bans of a resource, if these words of `crm` or `crm_resource` ask for that and it has any.
+pub(crate) fn ban_removal(program: &str, words: &[String], translation: &[OsString]) -> Option<Vec<OsString>> {
+    let verbs: &[&str] = if program == "crm" { &["clear", "unmove", "unmigrate", "unban"] } else { &["-U", "--clear"] };
+    let [_, command, resource] = translation else { return None };
+    if command != "clear" || !words.iter().any(|word| verbs.contains(&word.as_str())) {
+        return None;
+    }
+
+    let directory = crate::agents::configured::directory().unwrap_or_else(|| crate::apply::DIRECTORY.into());
+    let text = std::fs::read_to_string(directory.join("resources.crm")).ok()?;
+    let prefix = format!("cli-ban-{}-on-", resource.to_string_lossy());
+    let model = hearth_crm::read(&text).0;
+    let bans: Vec<&str> =
+        model.constraints.iter().map(|it| it.id().text.as_str()).filter(|id| id.starts_with(&prefix)).collect();
+    let directory = format!("--directory={}", directory.display());
+    let line = ["hearth", "configure", "remove", "--yes", &directory].into_iter().chain(bans.iter().copied());
+    (!bans.is_empty()).then(|| line.map(OsString::from).collect())
 }
 
 /// The same command line for `hearth`, if one does what was meant.
@@ -202,13 +218,16 @@ mod tests {
             ("crm_resource -B -r db -N h2 -Q", "configure add --yes location cli-ban-db-on-h2 db -inf: h2"),
             ("crm_resource --clear -r db -N h2", "configure remove --yes cli-ban-db-on-h2"),
             ("crm_resource --cleanup --resource=web", "clear web"),
+            ("crm_resource --wait --move --master --resource db --host h2", "move db h2"),
+            ("crm_resource --ban --master --resource db", "move db"),
+            ("crm_resource --clear --master --resource db", "clear db"),
         ] {
             let words: Vec<String> = typed.split(' ').map(str::to_owned).collect();
             let line = translated(&words[0], &words[1..]).unwrap_or_else(|| panic!("{typed} is not known"));
             let line: Vec<_> = line[1..].iter().map(|word| word.to_string_lossy()).collect();
             assert_eq!(line.join(" "), wanted, "{typed}");
         }
-        for typed in ["crm resource ban web", "crm cluster init", "crm_resource -r web -B", "crm frobnicate"] {
+        for typed in ["crm resource ban web", "crm cluster init", "crm_resource -B", "crm frobnicate"] {
             let words: Vec<String> = typed.split(' ').map(str::to_owned).collect();
             assert_eq!(translated(&words[0], &words[1..]), None, "{typed}");
         }

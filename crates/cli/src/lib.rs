@@ -111,7 +111,10 @@ pub fn main(version: &'static str) -> ExitCode {
         Some("hearth-generator") => generator(&rest()),
         Some("crm_mon") => ExitCode::from(old::crm_mon::run(&socket, &rest())),
         Some(name) if habits::PROGRAMS.contains(&name) => match crm::translated(name, &rest()) {
-            Some(line) => hearth(line, socket),
+            Some(line) => match crm::ban_removal(name, &rest(), &line).map(|first| hearth(first, socket.clone())) {
+                Some(code) if code != ExitCode::SUCCESS => code,
+                _ => hearth(line, socket),
+            },
             None => habits::answer_as(name, &rest()),
         },
         _ => hearth(arguments, socket),

@@ -75,6 +75,11 @@ impl Row<'_> {
         self.group.standbys.as_deref().filter(|_| self.group.state == "started")
     }
 
+    /// Returns true if another node could run the group, but the configuration leaves the failover to an operator.
+    fn needs_operator(&self) -> bool {
+        self.group.risk().is_some_and(|loss| loss.is_configured && loss.successor.is_some())
+    }
+
     fn cells(&self, now_ms: u64, look: &Look) -> [Cell; 5] {
         let tone = match self.state {
             "running" => Tone::Good,
@@ -85,7 +90,11 @@ impl Row<'_> {
         let since = self.since_ms.map(|ms| clock::moment(ms, now_ms, &look.zone));
         let standby = match self.standbys() {
             None => ("-".to_owned(), None),
+            Some([]) if self.needs_operator() => ("manual failover only".to_owned(), Some(Tone::Warn)),
             Some([]) => ("no".to_owned(), Some(Tone::Warn)),
+            Some(nodes) if self.group.risk().is_some() => {
+                (format!("only {}; at risk if another node fails", nodes.join(", ")), Some(Tone::Warn))
+            }
             Some(nodes) => (format!("yes ({})", nodes.join(", ")), None),
         };
         let or_dash = |text: Option<String>| (text.unwrap_or_else(|| "-".to_owned()), None);
@@ -102,6 +111,7 @@ impl Row<'_> {
             "since_ms": self.since_ms,
             "standby_ready": self.standbys().map(|nodes| !nodes.is_empty()),
             "standbys": self.standbys().unwrap_or_default(),
+            "losses": self.group.losses,
         })
     }
 }

@@ -1,7 +1,7 @@
 //! `hearth node add` and `hearth node remove`. Both say beforehand how failover will change.
 
 use crate::args::{NodeAddOptions, NodeRemoveOptions};
-use crate::check::promise::protection;
+use crate::check::forecast;
 use crate::configure::{confirmed, section};
 use crate::connection::{PATIENCE, ask, said};
 use crate::moves::given;
@@ -11,7 +11,8 @@ use crate::trouble::{Exit, Trouble};
 use hearth_config::{Config, ListChange, Sources};
 use hearth_control::{Reply, Request};
 use hearth_runtime::files;
-use hearth_types::{GroupSpec, NodeName, ResourceSpec};
+use hearth_types::NodeName;
+use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::path::Path;
 use std::time::Duration;
@@ -91,8 +92,11 @@ pub(crate) struct Forecast {
 pub(crate) fn forecast(old: &Config, new: &Config) -> Forecast {
     let (before, after) = (old.cluster.nodes.len(), new.cluster.nodes.len());
     let mut lines = Vec::new();
-    let ended = new.resources.groups.iter().filter(|group| fails_over(old, group) && !fails_over(new, group));
-    let ended: Vec<&str> = ended.map(|group| group.id.as_str()).collect();
+    let (was, will_be) = (forecast::Forecast::new(old), forecast::Forecast::new(new));
+    let unprotected: BTreeSet<_> = was.risks().map(|(group, _)| &group.id).collect();
+    let ended = will_be.risks().filter(|(group, _)| !unprotected.contains(&group.id));
+    let mut ended: Vec<&str> = ended.map(|(group, _)| new.label(&group.id)).collect();
+    ended.dedup();
     if !ended.is_empty() {
         let more =
             if ended.len() > NAMED_MAX { format!(" and {} more", ended.len() - NAMED_MAX) } else { String::new() };
@@ -108,26 +112,14 @@ pub(crate) fn forecast(old: &Config, new: &Config) -> Forecast {
     if may_split {
         lines.push("WARNING: two nodes have no majority. Add a tiebreaker or a fence device afterwards.".to_owned());
     }
-    if protection(&old.cluster) == protection(&new.cluster) {
+    if was.protection() == will_be.protection() {
         lines.push("The rules for failover stay the same.".to_owned());
     } else {
-        lines.push(format!("Afterwards: {}", protection(&new.cluster)));
+        lines.push(format!("Afterwards: {}", will_be.protection()));
     }
     if after > 2 {
         let voters = after.min(VOTERS_MAX);
         lines.push(format!("{} of the {voters} voting nodes must be online.", voters / 2 + 1));
     }
     Forecast { lines, is_weaker: may_split || !ended.is_empty() }
-}
-
-/// Returns true if `group` moves without an operator when its node loses power.
-fn fails_over(config: &Config, group: &GroupSpec) -> bool {
-    let cluster = &config.cluster;
-    let needs_no_proof = |spec: &ResourceSpec| spec.address().is_some() || spec.owns.is_empty();
-    match cluster.nodes.len() {
-        0 | 1 => false,
-        _ if cluster.fencing.is_configured() => true,
-        2 => cluster.permits.unfenced || cluster.permits.tiebreaker_ping || cluster.tiebreaker_disk.is_some(),
-        _ => cluster.watchdog.is_some() || group.resources.iter().all(needs_no_proof),
-    }
 }

@@ -91,13 +91,18 @@ pub(crate) struct ResetLine {
 }
 
 /// Returns the virtual IPs whose clients are not reset. A line that names an address outranks one that does not.
-pub(crate) fn without_reset(lines: &[ResetLine], groups: &[GroupSpec], report: &mut Report) -> BTreeSet<ResourceId> {
+pub(crate) fn without_reset(
+    lines: &[ResetLine],
+    (groups, aliases): (&[GroupSpec], &crate::subject::Aliases),
+    report: &mut Report,
+) -> BTreeSet<ResourceId> {
     let addresses = || groups.iter().flat_map(|it| &it.resources).filter_map(|it| Some((&it.id, it.address()?.ip)));
     let is_on = lines.iter().rfind(|line| line.subject.is_none()).is_none_or(|line| line.is_on);
     let mut off: BTreeSet<ResourceId> = addresses().filter(|_| !is_on).map(|(id, _)| id.clone()).collect();
     for (is_on, (name, span)) in lines.iter().filter_map(|line| Some((line.is_on, line.subject.as_ref()?))) {
         // A link-local address may be on several interfaces.
-        let named: Vec<_> = addresses().filter(|(id, ip)| id.as_str() == name || name.parse() == Ok(*ip)).collect();
+        let meant = crate::subject::resolve(groups, aliases, name);
+        let named: Vec<_> = addresses().filter(|(id, ip)| meant.contains(*id) || name.parse() == Ok(*ip)).collect();
         if named.is_empty() {
             let ips: Vec<String> = addresses().map(|(_, ip)| ip.to_string()).collect();
             let wrong = error("unknown-resource", span.clone(), format!("no group has the virtual IP `{name}`"));

@@ -4,15 +4,16 @@ pub(crate) mod crm;
 
 use crate::lex::{Word, boolean, place, whole};
 use crate::report::{Report, error, warning};
+use crate::subject::{self, Aliases};
 use crate::{FileKind, Rules, span};
 use alloc::borrow::ToOwned;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
-use hearth_types::{Failing, FailurePolicy, GroupSpec, OnFail, ResourceId, ResourceSpec, plain_name};
+use hearth_types::{Failing, FailurePolicy, GroupSpec, OnFail, ResourceId};
 
 /// More failures than anybody counts.
 const MOST: u32 = 1_000_000;
@@ -91,29 +92,24 @@ pub fn failure_policy(rules: &Rules, groups: &[GroupSpec]) -> FailurePolicy {
 /// Combines the lines of ha.cf with `configured`, the settings from resources.crm.
 pub(crate) fn policy(
     lines: &[Line],
-    groups: &[GroupSpec],
+    (groups, aliases): (&[GroupSpec], &Aliases),
     mut configured: BTreeMap<ResourceId, Failing>,
     has_device: bool,
     text: &str,
     report: &mut Report,
 ) -> FailurePolicy {
-    let resources = || groups.iter().flat_map(|group| &group.resources);
     let (mut usual, mut named, mut seen) = (Failing::default(), BTreeMap::new(), BTreeMap::new());
     for Line { says, of } in lines {
         let Some((name, span)) = of else {
             usual = says.over(usual);
             continue;
         };
-        let meant: Vec<&ResourceSpec> = resources().filter(|resource| is_called(resource, name)).collect();
+        let meant = subject::resolve(groups, aliases, name);
         if meant.is_empty() && !report.counts("unknown-resource") {
-            let ids: BTreeSet<&str> = resources().map(|resource| resource.id.as_str()).collect();
-            let known = ids.iter().copied().collect::<Vec<_>>().join(", ");
-            let wrong = error("unknown-resource", span.clone(), format!("unknown resource `{name}`"));
-            let wrong = wrong.help(format!("use a name from haresources (the `::` arguments are optional): {known}"));
-            report.push(wrong.nearest(name, ids.into_iter()));
+            report.push(subject::unknown(groups, name, span));
         }
         for resource in meant {
-            let own: &mut Failing = named.entry(resource.id.clone()).or_default();
+            let own: &mut Failing = named.entry(resource).or_default();
             *own = says.over(*own);
         }
         let what = (says.on_fail.is_some(), says.threshold.is_some(), name.as_str());
@@ -133,10 +129,4 @@ pub(crate) fn policy(
         }
     }
     FailurePolicy::new(usual, named).with_configured(&configured.into())
-}
-
-/// Whether people mean that resource: its name, what stands before its `::`, or the clone that it is a copy of.
-pub(crate) fn is_called(resource: &ResourceSpec, name: &str) -> bool {
-    let id = resource.id.as_str();
-    id == name || id.split("::").next() == Some(name) || (resource.is_copy() && plain_name(id).0 == name)
 }

@@ -82,7 +82,7 @@ pub(crate) struct Reader<'a> {
     mount_policies: &'a mut BTreeMap<String, MountPolicy>,
     /// The groups that have an alias, each with it and its location.
     aliases: Vec<(GroupId, String, Range<usize>)>,
-    observers: Observers,
+    pub(crate) observers: Observers,
     virtual_macs: Vec<VirtualMac>,
     /// The key of each link-local address, by address and interface.
     link_local_keys: BTreeMap<(IpAddr, Option<String>), String>,

@@ -36,6 +36,7 @@ mod size;
 mod source;
 mod span;
 mod stateless;
+mod subject;
 mod transition;
 mod tuning;
 mod value;
@@ -49,7 +50,7 @@ pub use budget::{
     fenced_within, pet_period, proven_after, self_fence_budget, serial_heartbeat, serial_move, slot_patience,
     slot_proof, speed_for, stop_budget, tiebreaker_every,
 };
-pub use crm::{crm_digest, other_device, placeholder_groups, with_devices_of, without_devices};
+pub use crm::{crm_digest, other_device, placeholder_groups, to_crm, with_devices_of, without_devices};
 pub use digest::{digest, list_refusal, reload_refusals};
 pub use edit::ListChange;
 pub use failing::failure_policy;
@@ -84,29 +85,33 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
         file.witnesses.iter().map(|(name, _)| name.clone()).collect();
     let who = haresources::Nodes { all: &file.cluster.nodes, witnesses: &witnesses };
     let mut mounts = alloc::collections::BTreeMap::new();
-    let (mut groups, names, haresources::Observers { mut checks, hooks, mut addressing, .. }) =
+    let (mut groups, names, mut observers) =
         haresources::parse(sources, who, &file.defaults, environment, &mut mounts, &mut resources);
-    tuning::apply(&file.tunings, &mut groups, &mut checks, &mut addressing, &mut main);
-    for line in &mut addressing.anycast {
-        line.checks = checks.remove(&haresources::anycast_id(line.addresses[0].ip)).unwrap_or_default();
-    }
-    let mut rules = Rules::default();
+    let (mut rules, lines) = (Rules::default(), groups.len());
     let crm = sources.crm.as_deref().filter(|text| crm::runs_something(text));
     if let Some((text, models)) = crm.zip(models) {
         let mut reader =
             haresources::Reader::new(text, sources, who, &file.defaults, environment, &mut mounts, &mut devices);
         reader.continue_after(&groups);
-        crm::resources(text, &models.resources, who, reader, &mut groups);
+        reader.observers = observers;
+        crm::resources(text, &models.resources, who, &mut reader, &mut groups);
+        observers = reader.observers;
         rules = Rules::new(models.with_devices, crm_digest(text));
     }
-    tuning::unchecked(&mut groups, &file.unchecked, sources.haresources.as_deref().unwrap_or(""), &mut main);
-    addressing.without_reset = addressing::without_reset(&file.reset_clients, &groups, &mut main);
-    stateless::declare(&mut groups, &file.stateless, &mut main);
+    let haresources::Observers { mut checks, hooks, mut addressing, .. } = observers;
+    // A primitive has its own `op monitor`.
+    tuning::apply(&file.tunings, (&mut groups[..lines], &names), &mut checks, &mut addressing, &mut main);
+    for line in &mut addressing.anycast {
+        line.checks = checks.remove(&haresources::anycast_id(line.addresses[0].ip)).unwrap_or_default();
+    }
+    tuning::unchecked((&mut groups, &names), &file.unchecked, sources.haresources.as_deref().unwrap_or(""), &mut main);
+    addressing.without_reset = addressing::without_reset(&file.reset_clients, (&groups, &names), &mut main);
+    stateless::declare((&mut groups, &names), &file.stateless, &mut main);
     stateless::declare_by_meta(&mut groups, rules.model(), &mut devices);
     let has_device = file.cluster.fencing.is_configured();
     let text = sources.ha_cf.as_deref().unwrap_or("");
     let from_crm = failing::crm::settings(rules.model(), &groups, &mut devices);
-    let failing = failing::policy(&file.failing, &groups, from_crm, has_device, text, &mut main);
+    let failing = failing::policy(&file.failing, (&groups, &names), from_crm, has_device, text, &mut main);
     let mut source = crm.map(|text| crm::graph_source(text, &rules, &failing, has_device)).unwrap_or_default();
     (source.checks, source.failback_delay) = (checks, file.failback_delay);
     let graph =
@@ -117,6 +122,10 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     }
     if file.cluster.wire_version < 6 && addressing.attribute_count() > 0 {
         let title = "assigned::, probe:: and `everybody` need protocol version 6";
+        main.push(report::error("old-wire-version", None, title).help("upgrade all nodes, and remove `wire_version`"));
+    }
+    if file.cluster.wire_version < 7 && crm.is_some_and(crm::has_extensions) {
+        let title = "the `hearth-` meta attributes of resources.crm need protocol version 7";
         main.push(report::error("old-wire-version", None, title).help("upgrade all nodes, and remove `wire_version`"));
     }
     let report = if rules.is_empty() { &mut resources } else { &mut devices };

@@ -2,10 +2,10 @@
 //!
 //! A resource is exclusive because of the keys that it owns, so a stateless one simply owns none.
 
-use crate::failing::is_called;
 use crate::haresources::is_built_in;
 use crate::report::{Report, error};
-use alloc::collections::{BTreeMap, BTreeSet};
+use crate::subject::{self, Aliases};
+use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use core::ops::Range;
@@ -13,20 +13,20 @@ use hearth_model::Model;
 use hearth_types::{GroupSpec, ResourceKind, ResourceSpec};
 
 /// Applies the `stateless` lines of ha.cf.
-pub(crate) fn declare(groups: &mut [GroupSpec], names: &[(String, Range<usize>)], report: &mut Report) {
+pub(crate) fn declare(
+    (groups, aliases): (&mut [GroupSpec], &Aliases),
+    names: &[(String, Range<usize>)],
+    report: &mut Report,
+) {
     for (name, span) in names {
+        let meant = subject::resolve(groups, aliases, name);
         let resources = groups.iter_mut().flat_map(|group| &mut group.resources);
-        let accepted = resources.filter(|it| is_called(it, name)).map(make_stateless).reduce(|all, one| all && one);
+        let accepted = resources.filter(|it| meant.contains(&it.id)).map(make_stateless).reduce(|all, one| all && one);
         match accepted {
             Some(true) => {}
             Some(false) => report.push(refusal(name, span)),
             None if report.counts("unknown-resource") => {}
-            None => {
-                let ids: BTreeSet<&str> = groups.iter().flat_map(|it| &it.resources).map(|it| it.primitive()).collect();
-                let wrong = error("unknown-resource", span.clone(), format!("unknown resource `{name}`"));
-                let wrong = wrong.help("use a name from haresources or resources.crm; `::` arguments are optional");
-                report.push(wrong.nearest(name, ids.into_iter()));
-            }
+            None => report.push(subject::unknown(groups, name, span)),
         }
     }
 }

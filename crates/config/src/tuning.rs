@@ -1,9 +1,9 @@
 //! The lines of ha.cf that tune single resources and node checks: `monitor`, `timeout monitor`, `rise`, `fall` and `wire_check`.
 
-use crate::failing::is_called;
 use crate::lex::{Word, boolean, whole};
 use crate::report::{Report, error, warning};
 use crate::span;
+use crate::subject::{self, Aliases};
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -12,6 +12,7 @@ use core::ops::Range;
 use core::time::Duration;
 use hearth_model::graph::NodeChecks;
 use hearth_types::GroupSpec;
+use hearth_types::lookup::Match;
 
 /// The largest `rise` and `fall`.
 const COUNT_MAX: u32 = 1000;
@@ -84,7 +85,7 @@ pub(crate) fn read(name: &Word<'_>, values: &[Word<'_>], report: &mut Report) ->
 /// Applies the lines to the groups and checks of haresources. A line for one check outranks a line for several.
 pub(crate) fn apply(
     lines: &[Tuning],
-    groups: &mut [GroupSpec],
+    (groups, aliases): (&mut [GroupSpec], &Aliases),
     checks: &mut NodeChecks,
     addressing: &mut crate::Addressing,
     report: &mut Report,
@@ -108,14 +109,18 @@ pub(crate) fn apply(
                 error("duplicate-directive", span, format!("`{kind}` is set twice")).help("remove one of the two"),
             );
         } else if line.tune_checks(checks, report)
-            | line.tune_resources(groups)
+            | line.tune_resources(groups, aliases)
             | line.tune_providers(addressing, report)
         {
             continue;
         } else if let Some(subject) = line.subject.as_ref().filter(|_| !report.counts("unknown-resource")) {
             let what = if matches!(kind, "rise" | "fall") { "needs:: or prefers::" } else { "resource or check" };
             let wrong = error("unknown-resource", span, format!("haresources has no {what} `{subject}`"));
-            report.push(wrong.help("use a name from haresources (the `::` arguments are optional)"));
+            let wrong = wrong.help("use a name from haresources (the `::` arguments are optional)");
+            let has_similar =
+                groups.iter().flat_map(|it| &it.resources).any(|it| Match::of(it.id.as_str(), subject).is_some());
+            let offers_names = has_similar && !matches!(kind, "rise" | "fall");
+            report.push(if offers_names { subject::unknown(groups, subject, &line.span) } else { wrong });
         } else if line.subject.is_none() {
             let told = warning("no-effect", span, format!("`{kind}` has no effect"));
             report.push(told.help("it applies to the needs:: and prefers:: of haresources, and there are none"));
@@ -170,10 +175,10 @@ impl Tuning {
     }
 
     /// Returns true if the line concerns any resource.
-    fn tune_resources(&self, groups: &mut [GroupSpec]) -> bool {
+    fn tune_resources(&self, groups: &mut [GroupSpec], aliases: &Aliases) -> bool {
         let Some(subject) = &self.subject else { return false };
-        let mut is_used = false;
-        for resource in groups.iter_mut().flat_map(|group| &mut group.resources).filter(|it| is_called(it, subject)) {
+        let (meant, mut is_used) = (subject::resolve(groups, aliases, subject), false);
+        for resource in groups.iter_mut().flat_map(|group| &mut group.resources).filter(|it| meant.contains(&it.id)) {
             match self.setting {
                 Setting::Interval(time) => resource.monitor = time,
                 Setting::Timeout(time) => resource.timeouts.monitor = time,
@@ -188,7 +193,7 @@ impl Tuning {
 /// `wire_check no RESOURCE` of ha.cf, applied to what haresources says.
 /// `text` is that file: a resource that is in it and was refused needs no second diagnostic.
 pub(crate) fn unchecked(
-    groups: &mut [GroupSpec],
+    (groups, aliases): (&mut [GroupSpec], &Aliases),
     names: &[(String, bool, Range<usize>)],
     text: &str,
     report: &mut Report,
@@ -198,20 +203,12 @@ pub(crate) fn unchecked(
     }
     let written: BTreeSet<&str> = text.split_whitespace().collect();
     for (name, check, span) in names {
-        let mut found = false;
-        for resource in groups.iter_mut().flat_map(|group| &mut group.resources) {
-            if resource.id.as_str() == name {
-                resource.wire_check = *check;
-                found = true;
-            }
+        let meant = subject::resolve(groups, aliases, name);
+        for resource in groups.iter_mut().flat_map(|group| &mut group.resources).filter(|it| meant.contains(&it.id)) {
+            resource.wire_check = *check;
         }
-        if !found && !written.contains(name.as_str()) && !report.counts("unknown-resource") {
-            let ids: Vec<&str> = groups.iter().flat_map(|group| &group.resources).map(|r| r.id.as_str()).collect();
-            report.push(
-                error("unknown-resource", span.clone(), format!("haresources has no resource `{name}`"))
-                    .help(format!("use one of the full names in haresources: {}", ids.join(", ")))
-                    .nearest(name, ids.into_iter()),
-            );
+        if meant.is_empty() && !written.contains(name.as_str()) && !report.counts("unknown-resource") {
+            report.push(subject::unknown(groups, name, span));
         }
     }
 }

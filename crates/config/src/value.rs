@@ -57,6 +57,11 @@ impl Config {
         self.cluster.gate && !self.resources.is_witness(&self.cluster.local)
     }
 
+    /// Returns the name of a group for messages: its alias (`name::`), or else its id.
+    pub fn label<'a>(&'a self, group: &'a hearth_types::GroupId) -> &'a str {
+        self.names.get(group).map_or(group.as_str(), String::as_str)
+    }
+
     /// Returns the names of all resources, node checks, hooks and providers. In haresources, a name includes the arguments.
     pub fn words(&self) -> impl Iterator<Item = Cow<'_, str>> {
         let resources = self.resources.resources().map(|(_, resource)| resource.id.as_str());

@@ -133,4 +133,27 @@ pub struct WhyNode {
     pub chosen: bool,
     /// Why, or why not.
     pub reason: String,
+    /// Its score in resources.crm; `None` for haresources, and from an older daemon.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub score: Option<NodeScore>,
+}
+
+/// The score of a node, with its parts. Each score is a number, `inf` or `-inf`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct NodeScore {
+    /// The sum.
+    pub total: String,
+    /// The parts.
+    pub parts: Vec<ScorePart>,
+}
+
+/// One part of a score.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ScorePart {
+    /// Its value.
+    pub score: String,
+    /// Its source, in words.
+    pub source: String,
+    /// The name of the constraint, if the source is one.
+    pub constraint: Option<String>,
 }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 pub use attribute::*;
 pub use counters::*;
-pub use group::GroupHealth;
+pub use group::{GroupHealth, LossView};
 pub use internal::InternalStatus;
 
 /// Everything that a status command shows. The first thing to look at is `summary`.
@@ -23,7 +23,7 @@ pub struct Status {
     pub summary: String,
     /// `ok`, `degraded` (runs, but one fault away from an outage) or `failed` (something that should run does not).
     pub health: String,
-    /// What the configured permits do not protect from (R-PAIR-4).
+    /// Line 2 of `hearth status`: whether the groups would survive the loss of a node, and the remaining risk (R-PAIR-4).
     pub protection: String,
     /// Who answers.
     pub local: String,
@@ -305,6 +305,9 @@ pub struct GroupView {
     /// Up to three nodes that could take the group over now; `None` for a clone instance, and from an older daemon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub standbys: Option<Vec<String>>,
+    /// The forecast for each node whose loss would move or stop the group, its own node first. At most eight are listed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<LossView>,
 }
 
 /// One resource.

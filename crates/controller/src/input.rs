@@ -292,6 +292,15 @@ pub enum Input {
     DiskHung(bool),
     /// A hook of the group with these members has left the files. The response is [`Output::MembersStopped`].
     WatchMembers(std::collections::BTreeSet<ResourceId>),
+    /// The driver, which follows the status, asks for an alert about a condition.
+    Condition {
+        /// The condition.
+        condition: crate::Condition,
+        /// False if it has ended.
+        holds: bool,
+        /// The text of the alert.
+        text: String,
+    },
 }
 
 /// Carrier of an interface.

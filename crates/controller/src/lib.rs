@@ -43,7 +43,7 @@ mod start;
 pub use admin::review::{Precedence, Review};
 pub use agreement::persist_barrier::{Next, PersistBarrier, overtakes};
 pub use controller::Controller;
-pub use effects::alert::{Alert, AlertKind, DeviceState};
+pub use effects::alert::{Alert, AlertKind, Condition, DeviceState};
 pub use effects::event::{Event, EventId, Severity};
 pub use hearth_cib::{ATTRIBUTES_FROM, CLEAN_WHEN_OFF_FROM, FENCED_FROM, MemberState, NodeRecord, Record, Voter};
 pub use hearth_executor::AddressChange;

@@ -26,6 +26,8 @@ pub fn allows_start(code: &str) -> bool {
 pub enum Level {
     /// Taken; Hearth does it in another way, or something should be known.
     Note,
+    /// Accepted, but the cluster behaves differently than under Pacemaker.
+    Warning,
     /// Pacemaker takes it and Hearth does not.
     Unsupported,
     /// Wrong for both: what is complained about is left out.
@@ -37,6 +39,7 @@ impl Level {
     pub fn name(self) -> &'static str {
         match self {
             Level::Note => "note",
+            Level::Warning => "warning",
             Level::Unsupported => "unsupported",
             Level::Error => "error",
         }
@@ -97,12 +100,17 @@ impl Report {
         self.push(Level::Note, code, at, title, help);
     }
 
-    /// Notes that a harmless option has no effect, once for each `subject`: the option's name and its note. The table limits
+    /// Reports that an option has no effect, once for each `subject`: the option's name and its note. The table limits
     /// the number of these notes, so all of them are shown.
-    pub(crate) fn no_effect(&mut self, subject: (&'static str, &'static str), at: &Range<usize>, title: String) {
+    pub(crate) fn no_effect(
+        &mut self,
+        level: Level,
+        subject: (&'static str, &'static str),
+        at: &Range<usize>,
+        title: String,
+    ) {
         if self.noted.insert(subject) {
-            let (level, help) = (Level::Note, String::new());
-            self.all.push(Complaint { level, code: "no-effect", at: at.clone(), title, help });
+            self.all.push(Complaint { level, code: "no-effect", at: at.clone(), title, help: String::new() });
         }
     }
 

@@ -247,6 +247,17 @@ impl Executor {
         self.record.is_some()
     }
 
+    /// Returns the cluster state that the executor received last.
+    pub fn cluster_state(&self) -> Option<&Record> {
+        self.record.as_ref()
+    }
+
+    /// Returns true from a failed start or promotion until the stop that cleans up after it has ended.
+    pub fn has_failed_start(&self, resource: &ResourceId) -> bool {
+        use crate::local::{State, Why};
+        self.resources.get(resource).is_some_and(|it| matches!(it.state, State::Dirty(Why::StartFailed { .. })))
+    }
+
     /// When [`ExecutorInput::Deadline`] is due next, and why.
     pub fn next_deadline(&self) -> Option<(Timestamp, ExecutorTimer)> {
         self.due

@@ -292,6 +292,8 @@ pub enum ExecutorOutput {
         resource: ResourceId,
         /// Why.
         reason: Option<String>,
+        /// True if the resource should start, and the wait will not end by itself soon.
+        blocks_start: bool,
     },
     /// The other copies are to hear of an operation. Before it is done it waits for [`ExecutorInput::CopiesTold`].
     TellCopies {

@@ -35,6 +35,7 @@ impl Executor {
             Intent::Rest => self.is_only_monitored(id),
             Intent::Run | Intent::Leave => false,
         };
+        let is_probed = is_probed && !self.resources.get(id).is_some_and(|it| self.is_undiscovered(it));
         let Some(it) = self.resources.get_mut(id) else { return };
         let idle = it.state == State::Stopped && it.op.is_none() && it.retry_at <= now;
         if !takes_part || !idle || !is_probed {

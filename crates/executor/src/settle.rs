@@ -47,6 +47,7 @@ impl Executor {
             return Vec::new();
         }
         let ids = self.concerned(now);
+        ids.iter().for_each(|id| self.skip_probe(id));
         let (ids, survey) = self.survey(ids);
         for id in &ids {
             self.cancel(id, &survey, out);
@@ -99,9 +100,25 @@ impl Executor {
         self.order(id, OpAction::Stop, spec, out);
     }
 
+    /// Returns true if `resource-discovery` forbids a probe. A resource that Hearth may have started here is always probed.
+    pub(crate) fn is_undiscovered(&self, it: &Local) -> bool {
+        let id = &it.spec.id;
+        !self.graph.is_probed_on(&it.spec, &self.local)
+            && !self.adoptable.contains_key(id)
+            && self.record.as_ref().is_some_and(|record| record.flag(id, &self.local).is_none())
+    }
+
+    /// Takes a resource that must not be probed for stopped.
+    fn skip_probe(&mut self, id: &ResourceId) {
+        let is_due = |it: &Local| it.state == State::Unknown && it.op.is_none() && self.is_undiscovered(it);
+        if self.resources.get(id).is_some_and(is_due) {
+            self.resources.get_mut(id).into_iter().for_each(Local::set_stopped);
+        }
+    }
+
     fn probe(&mut self, now: Timestamp, id: &ResourceId, out: &mut Vec<ExecutorOutput>) {
         let Some(it) = self.resources.get(id) else { return };
-        if it.state == State::Unknown && it.op.is_none() && it.retry_at <= now {
+        if it.state == State::Unknown && it.op.is_none() && it.retry_at <= now && !self.is_undiscovered(it) {
             let spec = it.spec.clone();
             self.order(id, OpAction::Probe, spec, out);
         }

@@ -102,6 +102,7 @@ impl Executor {
                 !survey.must_stop(id) || is_remote || (hindrance.is_lasting && awaited.is_some())
             };
             let reason = hindrance.as_ref().filter(is_news).map(|hindrance| hindrance.reason.clone());
+            let blocks_start = !survey.must_stop(id) && hindrance.as_ref().is_some_and(|it| it.is_lasting);
             let is_stalled = !self.graph.is_empty() && hindrance.is_some_and(|hindrance| hindrance.is_lasting);
             let Some(it) = self.resources.get_mut(id) else { continue };
             if core::mem::replace(&mut it.is_stalled, is_stalled) != is_stalled {
@@ -109,7 +110,7 @@ impl Executor {
             }
             if reason != it.waiting {
                 it.waiting.clone_from(&reason);
-                out.push(ExecutorOutput::Waiting { resource: id.clone(), reason });
+                out.push(ExecutorOutput::Waiting { resource: id.clone(), reason, blocks_start });
             }
         }
     }

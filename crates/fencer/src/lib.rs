@@ -12,12 +12,10 @@ extern crate alloc;
 
 mod evidence;
 mod fence;
-mod protection;
 mod takeover;
 mod turns;
 
 pub use evidence::{ClusterSize, DiskLock, HostProbe, LocalFault, OtherRules, PeerEvidence, Pings, SignOfLife};
 pub use fence::{Confirmed, Due, Ended, Fence};
-pub use protection::protection;
 pub use takeover::{Decision, Evidence, Policy, Situation, Uncleared, WaitReason, decide};
 pub use turns::{TurnInputs, Turns};

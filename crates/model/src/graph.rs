@@ -6,6 +6,7 @@
 
 mod checks;
 mod cycles;
+mod discovery;
 mod operations;
 mod orders;
 mod prerequisites;
@@ -145,6 +146,8 @@ struct Resource {
     uses_capacity: bool,
     #[serde(default, skip_serializing_if = "core::ops::Not::not")]
     is_promotable: bool,
+    #[serde(default, skip_serializing_if = "discovery::Unprobed::is_empty")]
+    unprobed: discovery::Unprobed,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -176,7 +179,7 @@ pub const MAINTENANCE_ATTRIBUTE: &str = "maintenance";
 impl Graph {
     /// Compiles a model. An order that would close a cycle is dropped, optional orders first.
     pub fn compile(model: &Model) -> Graph {
-        let mut resources = BTreeMap::new();
+        let (mut resources, discovery) = (BTreeMap::new(), discovery::Discovery::new(model));
         let members = model.units.iter().flat_map(|unit| (0..unit.members.len()).map(move |at| (unit, at)));
         for (unit, position) in members {
             let member = &unit.members[position];
@@ -196,7 +199,9 @@ impl Graph {
             let (previous, next) = (name(position.checked_sub(1)), name(Some(position + 1)));
             let uses_capacity =
                 model.properties.strategy != Strategy::Default && member.needs.iter().any(|(_, amount)| *amount > 0);
-            let resource = Resource { management, roles, previous, next, uses_capacity, is_promotable };
+            let names = unit.group.iter().chain(&unit.clone).map(|shell| &shell.id).chain([&member.id]);
+            let unprobed = discovery.unprobed(names.map(|name| name.text.as_str()));
+            let resource = Resource { management, roles, previous, next, uses_capacity, is_promotable, unprobed };
             resources.insert(member.id.text.clone(), resource);
         }
         let is_set = |(name, value): &(String, String)| name == MAINTENANCE_ATTRIBUTE && is_true(value);
@@ -253,6 +258,11 @@ impl Graph {
     /// Returns true for an instance or a promoted role of a promotable clone.
     pub fn is_promotable(&self, spec: &ResourceSpec) -> bool {
         self.0.resources.get(vertex_name(spec).0).is_some_and(|resource| resource.is_promotable)
+    }
+
+    /// Returns true unless `resource-discovery` keeps a node from probing a resource.
+    pub fn is_probed_on(&self, spec: &ResourceSpec, node: &NodeName) -> bool {
+        self.0.resources.get(vertex_name(spec).0).is_none_or(|resource| !resource.unprobed.contains(node.as_str()))
     }
 
     /// Returns true with `maintenance-mode=true`.

@@ -267,6 +267,9 @@ pub struct Meta {
     pub unique: Option<bool>,
     /// Attributes that only the agent interprets; it receives them as `OCF_RESKEY_CRM_meta_NAME`.
     pub custom: Pairs,
+    /// `hearth-needs`, `hearth-prefers`, `hearth-notify`, `hearth-assigned` and `hearth-probe`, each as a word of haresources.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub extensions: Vec<String>,
 }
 
 impl Meta {
@@ -297,6 +300,7 @@ impl Meta {
                 let is_overridden = |name: &String| self.custom.iter().any(|(own, _)| own == name);
                 below.custom.iter().filter(|(name, _)| !is_overridden(name)).chain(&self.custom).cloned().collect()
             },
+            extensions: below.extensions.iter().chain(&self.extensions).cloned().collect(),
         }
     }
 }
@@ -356,6 +360,9 @@ pub struct Location {
     /// Nodes that no such location names are closed (`resource-discovery=exclusive`).
     #[serde(default)]
     pub exclusive: bool,
+    /// The nodes that it names do not probe the resources (`resource-discovery=never`).
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub never_probes: bool,
 }
 
 /// One wish for a place.

@@ -1,6 +1,7 @@
 //! The control socket: JSON lines, root and group haclient, bounded in every direction. Group hearth-view only looks.
 
 mod availability;
+mod conditions;
 mod outage_histograms;
 mod state_disk;
 

@@ -1,9 +1,9 @@
 //! What a plan rests on, kept for the next one: so a plan costs what has changed, not what is there.
 
-use crate::choose::Planner;
-use crate::choose::sequence::is_sequenced;
-use crate::choose::unmanaged::is_in_maintenance;
-use crate::wanted::{Target, Targets, Transition, see_again, targets};
+use crate::management::is_in_maintenance;
+use crate::steps::Planner;
+use crate::steps::sequence::is_sequenced;
+use crate::targets::{Target, Targets, Transition, see_again, targets};
 use crate::{Alive, Planned};
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;

@@ -2,7 +2,7 @@
 
 use crate::Alive;
 use crate::score::{Place, Why};
-use crate::wanted::Groups;
+use crate::targets::Groups;
 use alloc::vec::Vec;
 use hearth_cib::Record;
 
@@ -13,5 +13,6 @@ pub fn places(record: &Record, view: &Alive) -> Vec<Place> {
 
 /// Returns the scores of each of these units, with their sources.
 pub fn scores(record: &Record, view: &Alive) -> Vec<Why> {
-    Groups::new(record, view).facts().why()
+    let groups = Groups::new(record, view);
+    groups.present(&groups.place_once().1).why()
 }

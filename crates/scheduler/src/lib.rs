@@ -16,15 +16,17 @@
 
 extern crate alloc;
 
-mod choose;
 mod course;
+mod eligible;
 mod explain;
 mod foreign;
+mod management;
 mod provider;
 pub mod reason;
 pub mod score;
+mod steps;
+mod targets;
 mod verdict;
-mod wanted;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -38,8 +40,10 @@ pub use course::{Course, Wished};
 pub use explain::{places, scores};
 pub use foreign::ForeignAddress;
 pub use provider::{is_overdue, provider_attribute};
+pub use steps::destination::{Blocker, Destination, destinations};
+pub use targets::Demand;
+pub use targets::confined::confined_groups;
 pub use verdict::MONITOR_FAILURES;
-pub use wanted::Demand;
 
 /// What the record does not hold: who is there at this moment, as the DC sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -161,12 +165,12 @@ pub fn can_run(record: &Record, view: &Alive, group: &GroupSpec, node: &NodeName
 
 /// The plan for this record and these nodes.
 pub fn plan(record: &Record, view: &Alive) -> Plan {
-    choose::Planner::new(record, view).run()
+    steps::Planner::new(record, view).run()
 }
 
 /// The actions of [`plan`] that concern these groups, in the order of the model, and those that concern machines. What is
 /// planned for a group depends on no other one, unless both own the same ([`Record::concerned_since`] names those with it) or
 /// resources.crm names it: then on all.
 pub fn plan_for<'a>(record: &Record, view: &Alive, groups: impl IntoIterator<Item = &'a GroupId>) -> Vec<Planned> {
-    choose::Planner::new(record, view).run_for(groups, None)
+    steps::Planner::new(record, view).run_for(groups, None)
 }

@@ -19,6 +19,11 @@ pub fn provider_attribute(ip: IpAddr) -> String {
     format!("{PREFIX}{ip}")
 }
 
+/// Returns true if any node has an attribute for a provider.
+pub(crate) fn has_reports(record: &Record) -> bool {
+    record.attributes.iter().any(|(_, name, _)| name.starts_with(PREFIX))
+}
+
 /// Returns true if any node's attribute for a provider differs between two cluster states.
 pub(crate) fn has_changed(record: &Record, before: &Record) -> bool {
     let [now, before] = [record, before].map(|it| it.attributes.iter().filter(|(_, name, _)| name.starts_with(PREFIX)));

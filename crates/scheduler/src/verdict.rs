@@ -28,6 +28,11 @@ pub(crate) struct Obstacle {
 }
 
 impl Obstacle {
+    /// Returns true if the configuration excludes the node, as opposed to a fault or a command.
+    pub(crate) fn is_configured(&self) -> bool {
+        self.leave == Some(Cause::Witness)
+    }
+
     fn with_way_out(self) -> Obstacle {
         Obstacle { says_way_out: true, ..self }
     }
@@ -58,13 +63,6 @@ pub(crate) struct General {
 
 impl General {
     pub(crate) fn of(record: &Record, view: &Alive, name: &NodeName) -> General {
-        let general = General::without_quarantine(record, view, name);
-        let quarantine = || view.quarantined.get(name).and_then(|why| wait(why.as_str()));
-        General { worn: general.worn.or_else(quarantine), ..general }
-    }
-
-    /// Evaluates a node as if it were not quarantined. A quarantine only keeps new groups away.
-    pub(crate) fn without_quarantine(record: &Record, view: &Alive, name: &NodeName) -> General {
         let never = match record.nodes.get(name) {
             None => wait(Condition::NotConfigured),
             Some(_) if record.model.is_witness(name) => leave_at_once(Cause::Witness, Condition::Witness),
@@ -90,12 +88,13 @@ impl General {
     }
 }
 
-/// What keeps the node from running the group; none: it can.
+/// Returns what keeps a node from getting a group. This includes a quarantine, although that yields if no other node is left.
 pub(crate) fn obstacle(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -> Option<Obstacle> {
-    obstacle_by(&General::of(record, view, name), record, view, group, name)
+    let quarantine = || wait(view.quarantined.get(name)?.as_str());
+    obstacle_by(&General::of(record, view, name), record, view, group, name).or_else(quarantine)
 }
 
-/// The same by what is known of the node.
+/// Returns what keeps a node from running a group. `general` holds the obstacles that apply to all groups.
 pub(crate) fn obstacle_by(
     general: &General,
     record: &Record,
@@ -120,7 +119,7 @@ pub(crate) fn obstacle_by(
 }
 
 /// Returns a provider that makes another node better. Like repeated failures, it yields if no other node can run the group.
-fn of_providers(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -> Option<Obstacle> {
+pub(crate) fn of_providers(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -> Option<Obstacle> {
     if record.attributes.is_empty() {
         return None;
     }
@@ -143,7 +142,7 @@ pub(crate) fn check_results<'a>(
 }
 
 /// Returns a required check that does not pass on a node. An unknown result evicts nothing, so a restart of the daemon moves nothing.
-fn unmet_check(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -> Option<Obstacle> {
+pub(crate) fn unmet_check(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -> Option<Obstacle> {
     let results = check_results(record, view, (group, name), true);
     let find = |wanted: Option<bool>| results.clone().find(|(_, result)| *result == wanted).map(|(check, _)| check);
     match find(Some(false)) {
@@ -177,7 +176,7 @@ fn now(record: &Record, view: &Alive, name: &NodeName) -> Option<Obstacle> {
     if view.leaving.contains(name) {
         return leave_at_once(Cause::Leaving, Condition::ShuttingDown);
     }
-    if record.maintenance.nodes.contains_key(name) || crate::choose::unmanaged::is_in_maintenance(record, view, name) {
+    if record.maintenance.nodes.contains_key(name) || crate::management::is_in_maintenance(record, view, name) {
         return wait(Condition::Maintenance);
     }
     if !node.probed {

@@ -94,6 +94,11 @@ impl ResourceSpec {
 }
 
 impl GroupSpec {
+    /// Returns the clone of the group and whether the group is its promoted role, or `None` if it belongs to no clone.
+    pub fn clone_role(&self) -> Option<(&str, bool)> {
+        self.resources.first().filter(|head| head.is_copy()).map(|_| plain_name(self.id.as_str()))
+    }
+
     /// Returns true if the group is an instance of a clone.
     pub fn is_copy(&self) -> bool {
         self.resources.iter().any(|it| it.is_copy() && !it.is_right())

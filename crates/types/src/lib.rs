@@ -17,6 +17,7 @@ pub mod epoch;
 pub mod failing;
 pub mod fence;
 pub mod invariant;
+pub mod lookup;
 mod name;
 pub mod node;
 pub mod op;

@@ -59,7 +59,7 @@ fn every_json_member_is_documented() {
             let was_hidden = std::mem::replace(&mut is_hidden, line.trim() == "#[serde(skip)]");
             if let Some(name) = line.strip_prefix("pub struct ").and_then(|rest| rest.split_whitespace().next()) {
                 prefix = PREFIXES.iter().find(|(known, _)| *known == name).map(|(_, prefix)| *prefix);
-                let elsewhere = ["Why", "WhyNode"].contains(&name);
+                let elsewhere = ["Why", "WhyNode", "NodeScore", "ScorePart"].contains(&name);
                 assert!(
                     prefix.is_some() || elsewhere,
                     "{name} is new: say where it stands in the JSON, and document it"

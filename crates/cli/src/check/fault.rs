@@ -2,8 +2,8 @@
 
 use super::forecast::Forecast;
 use super::promise::{Fault, bound, gaps};
-use super::understood::home;
 use hearth_config::{ClusterConfig, Config, PingTarget};
+use hearth_forecast::Risk;
 use hearth_types::fence::reset::TIMES;
 use hearth_types::{GroupSpec, ResourceKind, by_any_clock};
 use std::collections::BTreeSet;
@@ -46,9 +46,7 @@ pub(super) fn outcomes(config: &Config, forecast: &Forecast<'_>) -> Vec<Outcome>
     let mut faults = gaps(cluster);
     faults.retain(|(fault, _)| is_asked || *fault != Fault::PingNodes);
     let mut lines: Vec<Outcome> = faults.into_iter().flat_map(|(fault, gap)| split(config, fault, gap)).collect();
-    let permits = &cluster.permits;
-    let alone = permits.tiebreaker_ping || permits.unfenced || cluster.tiebreaker_disk.is_some();
-    if cluster.nodes.len() == 2 && !alone && !cluster.fencing.is_configured() {
+    if forecast.risks().any(|(_, risk)| *risk == Risk::Manual) {
         let text = "no failover until an operator confirms that the node is off (hearth node confirm-off)".to_owned();
         let fault = Fault::OwnerOffFrozenOrCut;
         lines.insert(1, Outcome { fault, text, served: false, groups: Vec::new() });
@@ -59,8 +57,8 @@ pub(super) fn outcomes(config: &Config, forecast: &Forecast<'_>) -> Vec<Outcome>
 /// Takes the groups that no other node may run out of the outcomes that promise a takeover, and gives them their own.
 fn without_pinned(config: &Config, forecast: &Forecast<'_>, outcomes: Vec<Outcome>) -> Vec<Outcome> {
     let groups = &config.resources.groups;
-    let is_pinned = |group: &&GroupSpec| forecast.home(group).unwrap_or_else(|| home(config, group)).is_pinned;
-    let pinned: BTreeSet<String> = groups.iter().filter(is_pinned).map(|group| group.id.to_string()).collect();
+    let confined = forecast.risks().filter(|(_, risk)| **risk == Risk::Confined);
+    let pinned: BTreeSet<String> = confined.map(|(group, _)| group.id.to_string()).collect();
     let mut lines = Vec::new();
     for outcome in outcomes {
         let is_takeover =

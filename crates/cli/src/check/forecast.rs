@@ -1,9 +1,10 @@
-//! Where the daemon will run the resources of resources.crm, computed with the daemon's own placement code.
+//! Where the daemon will run each group, and what the loss of a node would do, computed with the daemon's own code.
 
 use hearth_config::Config;
+use hearth_forecast::{Preview, Risk};
 use hearth_model::{Constraint, Model, Rule, Target, Test, Unit, Wish, Worth};
-use hearth_scheduler::score::{Place, Present};
-use hearth_types::{GroupSpec, NodeName, plain_name};
+use hearth_scheduler::score::Why;
+use hearth_types::{GroupSpec, NodeName};
 use std::collections::BTreeMap;
 
 /// Where one group will run.
@@ -12,23 +13,23 @@ pub(super) struct Home<'a> {
     pub(super) nodes: Vec<&'a NodeName>,
     /// Whether it returns to its first node after a failover.
     pub(super) fails_back: bool,
-    /// It runs on one node, and no other node may take it over.
-    pub(super) is_pinned: bool,
     /// The same in words.
     pub(super) text: String,
 }
 
-/// The placement of resources.crm with all nodes online, and after the loss of each node.
-pub(super) struct Forecast<'a> {
+/// The cluster with all nodes online, and after the loss of each node.
+pub(crate) struct Forecast<'a> {
     config: &'a Config,
     units: BTreeMap<&'a str, usize>,
-    /// The indices of the nodes that are not witnesses.
-    eligible: Vec<usize>,
-    first: Vec<Place>,
-    /// By node: the placement after its loss, and after its return.
-    failovers: BTreeMap<usize, [Vec<Place>; 2]>,
-    /// By node: the placement if it is the only one online.
-    alone: BTreeMap<usize, Vec<Place>>,
+    /// The nodes that are not witnesses.
+    eligible: Vec<&'a NodeName>,
+    first: Preview<'a>,
+    /// What the loss of each node would do to `first`.
+    losses: hearth_forecast::Forecast,
+    /// By node: the cluster after its loss, and after its return. Empty without resources.crm.
+    failovers: BTreeMap<&'a NodeName, [Preview<'a>; 2]>,
+    /// By node: the cluster if it is the only one online. Empty without resources.crm.
+    alone: BTreeMap<&'a NodeName, Preview<'a>>,
     /// By unit: its placement depends on values that agents report.
     is_dynamic: Vec<bool>,
     /// By unit: several nodes are equally good for it, or for a resource that it is tied to.
@@ -36,53 +37,57 @@ pub(super) struct Forecast<'a> {
 }
 
 impl<'a> Forecast<'a> {
-    pub(super) fn new(config: &'a Config) -> Forecast<'a> {
+    pub(crate) fn new(config: &'a Config) -> Forecast<'a> {
         let (model, nodes) = (config.rules.scored_model(), &config.cluster.nodes);
-        let eligible: Vec<usize> = (0..nodes.len()).filter(|at| !config.resources.is_witness(&nodes[*at])).collect();
-        let place = |running: &[Place], online: &dyn Fn(usize) -> bool| {
-            let mut present = Present::new(model, nodes.iter().map(ToString::to_string).collect());
-            for (unit, place) in model.units.iter().zip(running) {
-                for node in place.nodes.iter().filter(|node| online(**node)) {
-                    unit.members.iter().for_each(|member| present.runs(&member.id.text, *node, false));
-                }
-            }
-            eligible.iter().filter(|node| online(**node)).for_each(|node| present.open(*node));
-            present.place_at_rest()
+        let eligible: Vec<&NodeName> = nodes.iter().filter(|node| !config.resources.is_witness(node)).collect();
+        let offline = Preview::offline(config, hearth_crm::assumed_attributes(model));
+        let joined = offline.clone().with(nodes);
+        let (scores, first) = (joined.scores(), joined.settled());
+
+        let scored = || eligible.iter().copied().filter(|_| !config.rules.is_empty());
+        let failover = |lost: &'a NodeName| {
+            let without = first.clone().without(lost).settled();
+            let back = without.clone().with([lost]).settled();
+            (lost, [without, back])
         };
-        let first = place(&[], &|_| true);
-        let failover = |lost: &usize| {
-            let without = place(&first, &|node| node != *lost);
-            let back = place(&without, &|_| true);
-            (*lost, [without, back])
-        };
-        let failovers = eligible.iter().map(failover).collect();
-        let alone = eligible.iter().map(|only| (*only, place(&[], &|node| node == *only))).collect();
+        let failovers = scored().map(failover).collect();
+        let alone = scored().map(|only| (only, offline.clone().with([only]).settled())).collect();
+
         let units: BTreeMap<&str, usize> = (model.units.iter().enumerate())
             .flat_map(|(at, unit)| unit.names().map(move |name| (name.text.as_str(), at)))
             .collect();
-        let has_tie = |(unit, place): (&Unit, &Place)| {
-            let best = place.nodes.first().map(|node| place.scores[*node]).filter(|_| unit.clone.is_none());
-            eligible.iter().filter(|node| Some(place.scores[**node]) == best).count() > 1
+        let has_tie = |why: &Why| {
+            let best = why.nodes.iter().map(|(_, score, _)| *score).max().filter(|it| !why.is_clone && it.value() >= 0);
+            why.nodes.iter().filter(|(_, score, _)| Some(*score) == best).count() > 1
         };
         let is_colocation = |constraint: &Constraint| matches!(constraint, Constraint::Together(_));
-        let is_balanced = spread(model, &units, model.units.iter().zip(&first).map(has_tie).collect(), is_colocation);
+        let is_balanced = spread(model, &units, scores.iter().map(has_tie).collect(), is_colocation);
         let is_link = |constraint: &Constraint| !matches!(constraint, Constraint::Location(_));
         let is_dynamic = spread(model, &units, reported_by_agents(model, &units), is_link);
-        Forecast { config, units, eligible, first, failovers, alone, is_dynamic, is_balanced }
+        Forecast { config, units, eligible, losses: first.forecast(), first, failovers, alone, is_dynamic, is_balanced }
+    }
+
+    /// Returns line 2 of the status of the healthy cluster.
+    pub(crate) fn protection(&self) -> String {
+        self.first.protection(&self.losses)
+    }
+
+    /// Returns each group that would not survive the loss of a node, with the reason.
+    pub(crate) fn risks(&self) -> impl Iterator<Item = (&'a GroupSpec, &Risk)> {
+        self.losses.risks().map(|(at, _, risk)| (&self.config.resources.groups[at], risk))
     }
 
     /// Returns where a group will run, or `None` for a group of haresources.
     pub(super) fn home(&self, group: &GroupSpec) -> Option<Home<'a>> {
-        let (name, is_promoted) = plain_name(group.id.as_str());
+        let (name, is_promoted) = group.clone_role().unwrap_or((group.id.as_str(), false));
         let at = *self.units.get(name)?;
         let (model, names) = (self.config.rules.scored_model(), &self.config.cluster.nodes);
-        let home = |nodes: &[usize], text: &str| {
-            let nodes = nodes.iter().map(|node| &names[*node]).collect();
-            Some(Home { nodes, fails_back: false, is_pinned: false, text: text.to_owned() })
+        let home = |nodes: &[&'a NodeName], text: &str| {
+            Some(Home { nodes: nodes.to_vec(), fails_back: false, text: text.to_owned() })
         };
         let unit = &model.units[at];
         let meta = unit.meta_of(&unit.members[0], &model.defaults);
-        let own = names.iter().position(|node| group.preferred.first() == Some(node));
+        let own = names.iter().find(|node| group.preferred.first() == Some(node));
         let candidates = own.map_or_else(|| self.eligible.clone(), |node| vec![node]);
         if meta.managed == Some(false) || meta.maintenance == Some(true) || model.properties.maintenance == Some(true) {
             return home(&candidates, "unmanaged: Hearth does not start, stop or move it");
@@ -100,35 +105,36 @@ impl<'a> Forecast<'a> {
             return home(&candidates, "on a node that may run another instance of its clone");
         }
         if let Some(node) = own {
-            let condition = match (self.first[at].nodes.contains(&node), self.is_dynamic[at]) {
+            let condition = match (self.first.node_of(&group.id).is_some(), self.is_dynamic[at]) {
                 (true, false) => "",
                 (_, true) => ", if the constraints and clone-max allow it",
                 (false, false) => "; not started while all nodes are online",
             };
-            return home(&candidates, &format!("on {} only{condition}", names[node]));
+            return home(&candidates, &format!("on {node} only{condition}"));
         }
         if self.is_dynamic[at] {
             return home(&candidates, "on a node that depends on promotion scores or attributes that agents set");
         }
-        match self.first[at].nodes.first() {
-            Some(first) => Some(self.with_failover(at, *first)),
+        match names.iter().find(|node| self.first.node_of(&group.id) == Some(node)) {
+            Some(first) => Some(self.with_failover(at, group, first)),
             None => home(&[], "not started: no node is allowed to run it; `hearth simulate` shows why"),
         }
     }
 
     /// Describes a unit that starts on the node `first`.
-    fn with_failover(&self, unit: usize, first: usize) -> Home<'a> {
-        let names = &self.config.cluster.nodes;
-        let [without, back] = &self.failovers[&first];
-        let second = without[unit].nodes.first().copied();
-        let is_further = |node: &usize| {
-            second.is_some_and(|second| ![first, second].contains(node)) && !self.alone[node][unit].nodes.is_empty()
+    fn with_failover(&self, unit: usize, group: &GroupSpec, first: &'a NodeName) -> Home<'a> {
+        let [without, back] = &self.failovers[first];
+        let second = self.eligible.iter().copied().find(|node| without.node_of(&group.id) == Some(node));
+        let is_further = |node: &&NodeName| {
+            second.is_some_and(|second| ![first, second].contains(node))
+                && self.alone[*node].node_of(&group.id).is_some()
         };
-        let further: Vec<usize> = self.eligible.iter().copied().filter(is_further).collect();
-        let nodes: Vec<&NodeName> = [first].iter().chain(&second).chain(&further).map(|node| &names[*node]).collect();
-        let fails_back = second.is_some() && back[unit].nodes == [first];
-        let mut text = format!("on {}", names[first]);
-        text.extend(second.map(|node| format!(", else {}", names[node])));
+        let further: Vec<&NodeName> = self.eligible.iter().copied().filter(is_further).collect();
+        let nodes: Vec<&NodeName> = [first].iter().chain(&second).chain(&further).copied().collect();
+        let fails_back = second.is_some() && back.node_of(&group.id) == Some(first);
+
+        let mut text = format!("on {first}");
+        text.extend(second.map(|node| format!(", else {node}")));
         if !further.is_empty() {
             text += &format!(", else {}", nodes[2..].iter().map(|node| node.as_str()).collect::<Vec<_>>().join(" or "));
         }
@@ -138,11 +144,11 @@ impl<'a> Forecast<'a> {
         if self.is_balanced[unit] {
             text += " (equal scores: the number of resources on each node decides)";
         } else if fails_back {
-            text += &format!("; moves back when {} returns", names[first]);
+            text += &format!("; moves back when {first} returns");
         } else if second.is_some() {
-            text += &format!("; does not move back when {} returns", names[first]);
+            text += &format!("; does not move back when {first} returns");
         }
-        Home { nodes, fails_back, is_pinned: second.is_none() && self.eligible.len() > 1, text }
+        Home { nodes, fails_back, text }
     }
 }
 

@@ -1,7 +1,7 @@
 //! `hearth check --json`: what was understood, and what is wrong, for programs. Its members stand in docs/cli.md.
 
 use super::forecast::Forecast;
-use super::{fault, promise, understood};
+use super::{fault, understood};
 use crate::trouble::{Exit, Trouble};
 use hearth_config::{ClusterConfig, Complaint, Config, FenceDevice, Level, PingTarget, Sources};
 use hearth_runtime::files;
@@ -39,7 +39,7 @@ pub(super) fn text(
         }),
         "fence_devices": list(cluster, |cluster| cluster.fencing.devices.iter().map(of_device).collect()),
         "directors": balance.iter().map(super::balance::Found::json).collect::<Vec<_>>(),
-        "protection": cluster.map(promise::protection),
+        "protection": forecast.as_ref().map(Forecast::protection),
         "faults": placed.map_or_else(Vec::new, |(config, forecast)| of_faults(config, forecast)),
     });
     serde_json::to_string_pretty(&value)

@@ -4,7 +4,7 @@
 mod addresses;
 mod balance;
 mod fault;
-mod forecast;
+pub(crate) mod forecast;
 mod json;
 mod kernel;
 pub(crate) mod promise;
@@ -87,7 +87,8 @@ fn in_order(
     let but = if warnings > 0 { format!(", with {}", counted(warnings, "warning")) } else { String::new() };
     let tone = if warnings > 0 { Tone::Warn } else { Tone::Good };
     page.line(tone, &format!("The configuration in {} is valid{but}.", directory.display()));
-    page.line(Tone::Dim, &promise::protection(&config.cluster));
+    let forecast = forecast::Forecast::new(config);
+    page.line(Tone::Dim, &forecast.protection());
     let cluster = &config.cluster;
     page.heading("Cluster:");
     let is_witness = |name: &&NodeName| config.resources.is_witness(name);
@@ -108,7 +109,6 @@ fn in_order(
         page.put(&format!("  * alerts are sent to: {}", told.join(", "))).end();
     }
     let machine = files::System::new(directory);
-    let forecast = forecast::Forecast::new(config);
     understood::write(&mut page, config, &forecast, &machine);
     if !balance.is_empty() {
         page.heading("Virtual servers and their real servers:");

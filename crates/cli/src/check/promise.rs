@@ -2,22 +2,11 @@
 
 use crate::clock;
 use hearth_config::{ClusterConfig, Config, Medium, REACTION, Timing, fenced_within};
-use hearth_fencer::Policy;
 use hearth_types::{NodeName, ResourceSpec, by_any_clock};
 use std::time::Duration;
 
 /// For how long stalls are looked for.
 const MEASURED: Duration = Duration::from_secs(2);
-
-/// One sentence, the one that `hearth status` says: what the permits do not protect from (R-PAIR-4).
-pub(crate) fn protection(cluster: &ClusterConfig) -> String {
-    let permits = &cluster.permits;
-    let fencing = cluster.fencing.is_configured();
-    let tiebreaker_disk = cluster.tiebreaker_disk.is_some();
-    let policy =
-        Policy { fencing, tiebreaker_ping: permits.tiebreaker_ping, tiebreaker_disk, unfenced: permits.unfenced };
-    hearth_fencer::protection(policy, cluster.nodes.len(), cluster.fencing.starts_alone)
-}
 
 /// How a lease is spent at worst, what a takeover takes, what there is to stop in, and each serial line, a line of text
 /// each (R-LEASE-10, R-LEASE-6, R-WIRE-8).

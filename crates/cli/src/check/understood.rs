@@ -93,8 +93,7 @@ pub(super) fn home<'a>(config: &'a Config, group: &'a GroupSpec) -> Home<'a> {
     let delay = config.graph.failback_delay().filter(|_| names.len() > 1);
     let delay = delay.map(|delay| format!(" for {delay:?}")).unwrap_or_default();
     let text = format!("on {}{ends}{stays}{delay}", names.join(", else "));
-    let is_pinned = order.len() == 1 && is_closed(config, group);
-    Home { nodes: order, fails_back: config.resources.auto_failback == AutoFailback::On, is_pinned, text }
+    Home { nodes: order, fails_back: config.resources.auto_failback == AutoFailback::On, text }
 }
 
 /// What a resource is on this machine, in a few words.

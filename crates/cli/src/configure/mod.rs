@@ -1,6 +1,5 @@
 //! `hearth configure`: what is to run in crm syntax, shown, and changed on all nodes at once.
 
-mod before;
 mod change;
 mod haresources;
 mod masks;
@@ -8,7 +7,6 @@ mod merge;
 mod plan;
 mod text;
 
-pub(crate) use before::Before;
 pub(crate) use change::confirmed;
 pub(crate) use masks::starred;
 pub(crate) use plan::{Plan, section};

@@ -87,7 +87,7 @@ pub(crate) fn input(input: &Input) -> String {
             format!("{name}: {}", result.as_ref().err().map_or("passes", String::as_str))
         }
         Input::WatchMembers(_) => "a hook has been removed".to_owned(),
-        Input::HookFailed { text, .. } => text.clone(),
+        Input::HookFailed { text, .. } | Input::Condition { text, .. } => text.clone(),
         Input::Address(report) => format!("{report:?}"),
         Input::NotInstalled { number, reason } => format!("version {number} is not in effect: {reason}"),
         Input::ToPeer { node, payload } => format!("{} encrypted bytes for {node}", payload.len()),

@@ -2,11 +2,10 @@
 //! against a node there or in the cluster that runs.
 
 mod json;
+mod live;
 mod reasons;
 mod table;
 
-use crate::configure::Before;
-use crate::connection::PATIENCE;
 use crate::crm_file::{self, File};
 use crate::page::{Look, write_out};
 use crate::trouble::{Exit, Trouble};
@@ -32,7 +31,7 @@ pub(crate) struct SimulateOptions {
 
 #[derive(Debug, Args)]
 pub(crate) struct WhyNotOptions {
-    /// A resource, group or clone of resources.crm
+    /// A resource, group or clone
     resource: String,
     /// The node on which the resource is not running
     node: String,
@@ -121,11 +120,5 @@ pub(crate) fn why_not(socket: &Path, options: &WhyNotOptions, look: &Look) -> Re
         write_out(&reasons::text(options, &file, &simulation.scores(), runs_on, look)?)?;
         return file.verdict();
     }
-    let status = crate::status::fetch(socket, PATIENCE)?;
-    let text = crate::configure::written(&options.directory)?;
-    let file = crm_file::of_text(options.directory.join("resources.crm").display().to_string(), &text)?;
-    let before = Before::of(&status);
-    let runs_on = |member: &str| before.runs_on(&file.model, member);
-    write_out(&reasons::text(options, &file, &before.present(&file.model).why(), runs_on, look)?)?;
-    file.verdict()
+    live::why_not(socket, options, look)
 }

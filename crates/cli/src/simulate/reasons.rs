@@ -9,20 +9,9 @@ use hearth_scheduler::score::{Held, Line, Reason, Why};
 
 /// What a part of a score comes from.
 pub(super) fn source(reason: &Reason, file: &File) -> String {
-    let named =
-        |what: &str, name: &hearth_model::Name| format!("{what} {} (line {})", name.text, file.line(name.at.start));
-    match reason {
-        Reason::Location(name) => named("location", name),
-        Reason::Follows(name) => named("colocation", name),
-        Reason::Followed(name) => named("a dependent resource: colocation", name),
-        Reason::Asked => "moved by an operator (`hearth clear` undoes this)".to_owned(),
-        Reason::Stickiness => "stickiness (it is running there)".to_owned(),
-        Reason::Failures => "it failed there too often (migration-threshold)".to_owned(),
-        Reason::Away => "the node is offline or in standby".to_owned(),
-        Reason::NotNamed => "no location constraint names the node (symmetric-cluster=false)".to_owned(),
-        Reason::Health => "node health (node-health-strategy)".to_owned(),
-        Reason::Room => "not enough capacity (utilization)".to_owned(),
-        Reason::Beside(first) => format!("{first} must start first, and is not running there"),
+    match reason.constraint() {
+        Some(name) => format!("{reason} (line {})", file.line(name.at.start)),
+        None => reason.to_string(),
     }
 }
 
@@ -94,7 +83,6 @@ pub(super) fn text(
                 _ => format!("it is banned from {wanted}; remove the cause of the -inf score"),
             }
         }
-        (None, _) if options.config.is_none() => format!("to run it there: hearth move {name} {wanted}"),
         (None, _) if *score < best => {
             let more = i64::from(best.value()) - i64::from(score.value()) + 1;
             format!("to run it there: location want-{name} {} {}: {wanted}", why.unit, Score::new(more))

@@ -114,7 +114,7 @@ fn rest(page: &mut Page, file: &File, assumed: &[String]) {
     for (line, text) in beyond {
         page.line(Tone::Warn, &format!("  line {line}: {text}"));
     }
-    let notes: Vec<_> = file.complaints.iter().filter(|(_, _, it)| it.level == Level::Note).collect();
+    let notes: Vec<_> = file.complaints.iter().filter(|(_, _, it)| it.level <= Level::Warning).collect();
     if !notes.is_empty() || !assumed.is_empty() {
         page.heading("Notes:");
     }

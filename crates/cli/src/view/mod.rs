@@ -12,6 +12,7 @@ pub(crate) use served::{Window, percent};
 use crate::clock;
 use crate::page::{Look, Page, Tone};
 use hearth_control::{GroupView, Status};
+use hearth_types::lookup::{Match, closest};
 use std::net::IpAddr;
 
 /// How much is shown.
@@ -23,7 +24,7 @@ pub(crate) enum Part {
     Failed,
 }
 
-/// The status as text; the first line is what matters most, the second what the permits do not protect from (R-PAIR-4).
+/// The status as text; the first line is what matters most, the second is the forecast (R-PAIR-4).
 pub(crate) fn status_text(status: &Status, part: Part, look: &Look) -> String {
     let mut page = Page::new(look);
     let tone = match status.health.as_str() {
@@ -80,18 +81,18 @@ fn summary(page: &mut Page, status: &Status, look: &Look) {
     page.put(&format!("  * {} configured", counted(status.resources.len(), "resource instance"))).end();
 }
 
-/// Groups that a name may mean. A part of it will do, also of what runs in the group; an address only whole, or that of a group
-/// which is gone would mean another one's.
+/// Returns the groups that a name matches most closely, by themselves or through a member. Failing that, any substring will do,
+/// except for an address: part of one could be the address of a group that has been removed.
 pub(crate) fn named<'a>(status: &'a Status, name: &str) -> Vec<&'a GroupView> {
-    let exact = status
-        .groups
-        .iter()
-        .filter(|group| group.id == name || group.label().eq_ignore_ascii_case(name))
-        .collect::<Vec<_>>();
+    let matched = |group: &'a GroupView| {
+        let members = group.resources.iter().filter_map(|id| Match::of(id, name));
+        (group, members.chain(Match::of_group(&group.id, group.name.as_deref(), name)).min())
+    };
     let is_address = name.parse::<IpAddr>().is_ok();
-    let is_named = |id: &str| if is_address { id.split('/').next() == Some(name) } else { id.contains(name) };
-    let is_meant = |group: &&GroupView| is_named(&group.id) || group.resources.iter().any(|id| is_named(id));
-    if exact.is_empty() { status.groups.iter().filter(is_meant).collect() } else { exact }
+    let contains =
+        |group: &&GroupView| !is_address && group.resources.iter().chain([&group.id]).any(|id| id.contains(name));
+    closest(status.groups.iter().map(matched))
+        .map_or_else(|| status.groups.iter().filter(contains).collect(), |it| it.1)
 }
 
 /// `1 node`, `2 nodes`.

@@ -172,6 +172,7 @@ mod tests {
             health: None,
             name: None,
             standbys: None,
+            losses: Vec::new(),
         }
     }
 

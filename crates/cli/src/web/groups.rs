@@ -39,6 +39,10 @@ fn card(status: &Status, group: &GroupView) -> Html {
     if group.is_down() && !status.summary.contains(group.reason.trim_end_matches('.')) {
         html.raw("<p class=reason>").prose(&group.reason).raw("</p>");
     }
+    if let Some(loss) = group.risk().or(group.losses.first()).filter(|_| !group.is_down()) {
+        let class = if loss.reason.is_some() { "<p class=reason>" } else { "<p class=note>" };
+        html.raw(class).prose(&loss.describe(group.label())).raw("</p>");
+    }
     let served = status.served.iter().find(|served| served.group == group.id);
     html.raw("<details id=\"details-").text(&group.id).raw("\"><summary>");
     html.text(served.map_or_else(|| "Has not run yet".to_owned(), |served| availability(served, status.wall_ms)));

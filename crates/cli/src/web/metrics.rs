@@ -103,6 +103,10 @@ fn groups(page: &mut Exposition, status: &Status) {
     for group in &status.groups {
         page.flag(&[("group", &group.id)], is_planned_downtime(status, group));
     }
+    page.gauge("hearth_group_protected", "Whether a running group would survive the loss of any one node.");
+    for group in status.groups.iter().filter(|group| group.state == "started") {
+        page.flag(&[("group", &group.id)], status.quorum && group.risk().is_none());
+    }
     page.gauge("hearth_group_info", "Name of a group in haresources; always 1.");
     for (group, name) in status.groups.iter().filter_map(|group| Some((group, group.name.as_ref()?))) {
         page.flag(&[("group", &group.id), ("name", name)], true);

@@ -293,6 +293,7 @@ mod tests {
             health: None,
             name: None,
             standbys: None,
+            losses: Vec::new(),
         };
         let groups = vec![
             group("10.0.0.5/24", "started", "a"),

@@ -4,6 +4,8 @@
 mod alert;
 mod clones;
 mod device_location;
+mod extensions;
+mod print;
 mod resources;
 mod scope;
 mod shared;
@@ -19,9 +21,12 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
+pub(crate) use extensions::has_extensions;
+use extensions::{CHECK_AGENT, CHECK_PARAMETER};
 use hearth_crm::{Context, Lookup, Support, definitions};
 use hearth_model::{Model, Name};
 use hearth_types::NodeName;
+pub use print::to_crm;
 pub use resources::placeholder_groups;
 pub(crate) use resources::{resources, runs_something};
 use scope::Models;
@@ -217,7 +222,7 @@ impl Crm<'_> {
         let remedy = match Context::FenceMeta.lookup(name, value) {
             Lookup::Found(row) => match row.support {
                 Support::Refused { remedy } => remedy,
-                Support::Harmless { note: text } => {
+                Support::Harmless { note: text } | Support::Ignored { note: text } => {
                     self.report.push(note("no-effect", token.at.clone(), format!("`{name}` has no effect: {text}")));
                     return None;
                 }
@@ -342,6 +347,10 @@ impl Crm<'_> {
             ("stonith-enabled", _) if boolean(value) == Some(false) && !self.devices.is_empty() => {
                 let title = format!("`{name}=false` conflicts with the configured fence devices");
                 self.refuse("unsupported-crm", token, title, "remove the devices, or the property");
+            }
+            ("no-quorum-policy", _) if value.eq_ignore_ascii_case("ignore") && self.file.cluster.nodes.len() > 2 => {
+                let title = format!("`{name}={value}` is ignored: nodes without a majority stop their resources");
+                self.report.push(warning("no-effect", token.at.clone(), title).help("remove the property"));
             }
             ("stonith-action", Support::Obeyed { .. }) => self.all_stay_off(token),
             ("stonith-timeout", _) => self.timeout(token, &value.to_ascii_lowercase()),

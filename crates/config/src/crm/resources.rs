@@ -1,6 +1,7 @@
 //! What is to run by resources.crm, as groups of the record, and what is wished for their places.
 
 use super::clones::{copies, numbered};
+use super::extensions;
 use crate::haresources::{Nodes, Param, Reader};
 use crate::lex::Word;
 use crate::report::{Report, error, warning};
@@ -63,7 +64,7 @@ pub(crate) fn resources(
     text: &str,
     model: &Model,
     nodes: Nodes<'_>,
-    mut reader: Reader<'_>,
+    reader: &mut Reader<'_>,
     groups: &mut Vec<GroupSpec>,
 ) {
     let all: Vec<Vec<Name>> = definitions(text).iter().map(Definition::tokens).collect();
@@ -77,6 +78,7 @@ pub(crate) fn resources(
         reader.report.push(if beyond.help.is_empty() { complaint } else { complaint.help(beyond.help) });
     }
     unknown_nodes(model, nodes, reader.report);
+    extensions::check_defaults(model, reader);
     let beside = groups.clone();
     let by_id: BTreeMap<usize, &[Name]> =
         all.iter().filter_map(|words| Some((words.get(1)?.at.start, words.as_slice()))).collect();
@@ -85,7 +87,7 @@ pub(crate) fn resources(
         let clone = unit.clone.as_ref().map(|_| &meta);
         let build = |member: &Primitive| {
             let tokens = by_id.get(&member.id.at.start).copied().unwrap_or_default();
-            spec(member, tokens, clone, &operations, &mut reader)
+            spec(member, tokens, clone, &operations, reader)
         };
         // Collected first, so that one refused member does not hide the errors of the next.
         let specs: Vec<Option<ResourceSpec>> = unit.running(&model.defaults).iter().map(build).collect();
@@ -96,6 +98,7 @@ pub(crate) fn resources(
             reader.report.push(error("not-yet", unit.id().at.clone(), title).help("remove clone-node-max"));
         }
         stands_in_both(unit, &specs, &beside, reader.report);
+        extensions::add(unit, &specs, reader);
         add_groups(unit, &meta, specs, &operations, nodes, groups);
     }
     point_at_agents(&all, reader.report);
@@ -208,7 +211,10 @@ fn spec(
         Param { text, span }
     };
     let params: Vec<Param> = member.params.iter().map(|(name, value)| param(format!("{name}={value}"))).collect();
-    let mut spec = reader.build(&word, &name_of(&member.agent), "", &params, clone)?;
+    let mut spec = match name_of(&member.agent).as_str() {
+        extensions::CHECK_AGENT => extensions::service_check(member, clone.is_some(), reader)?,
+        agent => reader.build(&word, agent, "", &params, clone)?,
+    };
     if spec.class == AgentClass::Native {
         warn_of_monitor_depth(tokens, reader.report);
     }

@@ -83,6 +83,7 @@ fn converted(complaint: Complaint) -> crate::Complaint {
     let Complaint { level, code, at, title, help } = complaint;
     let ours = match level {
         Level::Note => note(code, at, title),
+        Level::Warning => crate::report::warning(code, at, title),
         _ if allows_start(code) => crate::Complaint { code, ..refusal(at, title) },
         Level::Unsupported | Level::Error => error(code, at, title),
     };

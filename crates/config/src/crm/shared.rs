@@ -1,5 +1,6 @@
 //! resources.crm as all nodes share it. Fence devices stay on each machine: their passwords travel over no network.
 
+use super::extensions::has_extensions;
 use super::resources::{Devices, runs_something};
 use crate::digest::Fnv;
 use crate::lex::lines;
@@ -29,6 +30,10 @@ pub fn crm_digest(text: &str) -> u64 {
     let mut hash = Fnv::new();
     for words in logical_lines.iter().filter(|words| !words.is_empty()) {
         hash.texts(words.iter().map(String::as_str));
+    }
+    // Releases before 0.3 only pass these attributes to the agent. With another digest, such a node never agrees to the file.
+    if has_extensions(text) {
+        hash.texts(["extensions"].into_iter());
     }
     hash.value()
 }

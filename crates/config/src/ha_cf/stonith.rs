@@ -337,7 +337,7 @@ fn settle(
     let refusal = match Context::Fence.lookup(&option, value) {
         Lookup::Found(row) => match row.support {
             Support::Obeyed { .. } => None,
-            Support::Harmless { note: text } => {
+            Support::Harmless { note: text } | Support::Ignored { note: text } => {
                 report.push(note("no-effect", span, format!("`{option}` has no effect: {text}")));
                 return Some(());
             }

@@ -30,7 +30,7 @@ impl Reader<'_> {
     }
 
     /// Adds these words of a group. `addresses` holds its virtual IPs, each with its offset in the file.
-    pub(super) fn add_addressing(
+    pub(crate) fn add_addressing(
         &mut self,
         group: &GroupId,
         words: &[Word<'_>],

@@ -19,7 +19,7 @@ impl Reader<'_> {
         agent == CHECK && self.environment.script(CHECK).is_none()
     }
 
-    pub(super) fn check(&mut self, word: &Word<'_>) -> Option<ResourceSpec> {
+    pub(crate) fn check(&mut self, word: &Word<'_>) -> Option<ResourceSpec> {
         let args = Check::arguments(word.text);
         if let Err((why, way)) = Check::of(&args) {
             let wrong = error("bad-check", word.span.clone(), format!("`{}`: {why}", word.text));

@@ -56,7 +56,7 @@ impl Reader<'_> {
         })
     }
 
-    pub(super) fn add_observers(&mut self, group: &GroupId, words: &[Word<'_>]) {
+    pub(crate) fn add_observers(&mut self, group: &GroupId, words: &[Word<'_>]) {
         for word in words {
             self.warn_of_secret(word);
             match keyword(word) {

@@ -5,6 +5,7 @@ mod machine;
 mod addressing;
 mod definitions;
 mod edit;
+mod extensions;
 mod failing;
 mod interfaces;
 mod native;

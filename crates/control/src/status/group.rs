@@ -1,5 +1,7 @@
-//! The health of a group.
+//! The health of a group, and its forecast.
 
+use alloc::format;
+use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
 use super::GroupView;
@@ -13,6 +15,11 @@ impl GroupView {
     /// Returns true if the group should be running and is not.
     pub fn is_down(&self) -> bool {
         self.is_wanted() && self.state != "started"
+    }
+
+    /// Returns a loss that the group would not survive. One that a fault causes comes before one that is configured.
+    pub fn risk(&self) -> Option<&LossView> {
+        self.losses.iter().filter(|loss| loss.reason.is_some()).min_by_key(|loss| loss.is_configured)
     }
 
     /// Returns its alias, or its id if it has none.
@@ -39,4 +46,35 @@ pub enum GroupHealth {
     Degraded,
     /// It is down.
     Failed,
+}
+
+/// What would happen to a group if a node lost power now.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LossView {
+    /// The node that is assumed lost.
+    pub node: String,
+    /// The node on which the group would run, once any obstacle in `reason` is overcome.
+    pub successor: Option<String>,
+    /// Why the group would be down or impaired; `None` if it would fail over.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// What an operator can do about the reason, as a sentence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remedy: Option<String>,
+    /// True if the reason follows from the configuration alone, and not from a fault or a command.
+    #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+    pub is_configured: bool,
+}
+
+impl LossView {
+    /// Describes the loss for the group called `label`, in sentences.
+    pub fn describe(&self, label: &str) -> String {
+        let LossView { node, successor, reason, remedy, .. } = self;
+        let remedy = remedy.as_ref().map(|remedy| format!(" {remedy}")).unwrap_or_default();
+        match (reason, successor) {
+            (Some(reason), _) => format!("{label} would not survive the loss of {node}: {reason}.{remedy}"),
+            (None, Some(successor)) => format!("If {node} fails, {label} will move to {successor}."),
+            (None, None) => format!("If {node} fails, the other instances of {label} will keep running."),
+        }
+    }
 }

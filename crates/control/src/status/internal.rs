@@ -1,6 +1,6 @@
 //! The part of a status that stays inside the daemon.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -13,6 +13,8 @@ pub struct InternalStatus {
     pub details: Vec<String>,
     /// The reason for each group that the cluster decided to stop or move within the last seconds, by group id.
     pub stop_reasons: BTreeMap<String, String>,
+    /// The ids of the groups that got their node after this node had joined.
+    pub assigned_since_join: BTreeSet<String>,
     /// True if the resource configuration changed within the last minute.
     pub is_reconfigured: bool,
     /// The failing node checks of each group as (node, check), by group id.

@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::effects::refused;
-use crate::requests::names::find;
+use crate::requests::names::find_group;
 use crate::requests::{Goal, Requests, Wish};
 use hearth_cib::{Entry, MAINTENANCE_FROM, Maintenance, MaintenanceSubject, Record};
 use hearth_control::{MaintenanceView, Reply};
@@ -67,7 +67,7 @@ fn subject_of(cluster: &Cluster, record: &Record, name: Option<&str>) -> Result<
     if record.nodes.contains_key(&node) {
         return Ok(MaintenanceSubject::Node(node));
     }
-    find(cluster, record, name).map(|found| MaintenanceSubject::Group(found.group().id.clone()))
+    find_group(cluster, record, name).map(|group| MaintenanceSubject::Group(group.id.clone()))
 }
 
 /// Whether this node of two could decide again if it fenced the other one.

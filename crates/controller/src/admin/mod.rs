@@ -91,7 +91,7 @@ pub(crate) fn subject_named(cluster: &Cluster, fx: &Effects, name: String) -> St
     match found {
         Some(Named::Group(group)) => group.id.to_string(),
         Some(Named::Resource(_, resource)) => resource.id.to_string(),
-        None => name,
+        Some(Named::Clone(_)) | None => name,
     }
 }
 
@@ -177,6 +177,10 @@ fn would_stay(
     if let Goal::To(node) = goal {
         alive.quarantined.remove(node);
     }
+    if let Some((first, (other, by))) = groups.first().zip(earlier_move(&next, &alive, groups)) {
+        let reason = format!("{first} would not move: resources.crm ties it to {other}, which was moved ({by})");
+        return Err(Stays { reason, help: Help::Clear(other) });
+    }
     // What goes with it, or needs it, may have to stop before.
     if !alive.rules.is_empty() && !hearth_scheduler::plan(&next, &alive).actions.is_empty() {
         return Ok(BTreeSet::new());
@@ -198,11 +202,6 @@ fn would_stay(
     let Some(stays) = busy.or_else(|| stay.first().copied().filter(|_| stay.len() == groups.len())) else {
         return Ok(stay.into_iter().cloned().collect());
     };
-    // Only who is refused asks why.
-    if let Some((other, by)) = earlier_move(&next, &alive, groups) {
-        let reason = format!("{stays} would not move: resources.crm ties it to {other}, which was moved ({by})");
-        return Err(Stays { reason, help: Help::Clear(other) });
-    }
     let plan = hearth_scheduler::plan(&next, &alive);
     let Some(placement) = plan.placements.iter().find(|placement| placement.group == *stays) else {
         return Ok(BTreeSet::new());
@@ -211,27 +210,26 @@ fn would_stay(
         placement.alternatives.iter().map(|other| format!("{}: {}", other.node, other.against)).collect();
     let against = if against.is_empty() { placement.reason.clone() } else { against.join("; ") };
     let unable = placement.alternatives.iter().filter(|other| !other.could_run).map(|other| other.node.clone());
+    let stays = cluster.config().label(stays);
     Err(Stays { reason: format!("{stays} would not move ({against})"), help: Help::Unable(unable.collect()) })
 }
 
-/// Another group without whose earlier move something would follow from this one, and who ordered that.
+/// Returns a group outside `groups` that would have to leave the node to which an operator has moved it, and that move's reason.
 fn earlier_move(record: &Record, alive: &Alive, groups: &[GroupId]) -> Option<(GroupId, String)> {
-    if alive.rules.is_empty() {
+    let is_in_effect = |(group, request): &(&GroupId, &hearth_cib::RequestedPlacement)| {
+        let is_met = record.assignments.get(*group).is_some_and(|it| request.allows(&it.node));
+        is_met && request.kind() == hearth_cib::PlacementKind::Move && !groups.contains(group)
+    };
+    let others: Vec<_> = record.placements.iter().filter(is_in_effect).collect();
+    if alive.rules.is_empty() || others.is_empty() {
         return None;
     }
-    let others: Vec<_> = record.placements.iter().filter(|(group, _)| !groups.contains(group)).collect();
-    let stays_without = |count: &usize| {
-        let mut record = record.clone();
-        others[..*count].iter().for_each(|(group, _)| drop(record.placements.remove(*group)));
-        let plan = hearth_scheduler::plan(&record, alive);
-        // What has to stop before it lets it wait.
-        let waits = plan.placements.iter().filter(|it| it.blocked.is_some()).map(|it| &it.group);
-        !plan.actions.iter().filter_map(|action| moved(&action.entry)).chain(waits).any(|it| groups.contains(it))
-    };
-    // By halves, for each try is a plan.
-    let needed = (0..=others.len()).collect::<Vec<_>>().partition_point(stays_without);
-    let (group, placement) = others.get(needed.checked_sub(1)?)?;
-    Some(((*group).clone(), placement.by.clone()))
+    let destinations = hearth_scheduler::destinations(record, alive, |_, _| false);
+    let (group, request) = others.into_iter().find(|(group, request)| {
+        let node = record.model.position(group).and_then(|at| destinations[at].node.as_ref());
+        node.is_some_and(|node| !request.allows(node))
+    })?;
+    Some((group.clone(), request.by.clone()))
 }
 
 /// The group that an entry gives another place.
@@ -332,16 +330,14 @@ pub(crate) fn clearing(
     record: &Record,
     subject: Option<&str>,
 ) -> Result<Wish, Reply> {
-    let subject = match subject.map(|name| find(cluster, record, name)).transpose()? {
-        None => ClearSubject::All,
-        Some(Named::Group(group)) => ClearSubject::Group(group.id.clone()),
-        Some(Named::Resource(_, resource)) => ClearSubject::Resource(resource.id.clone()),
+    let named = subject.map(|name| find(cluster, record, name)).transpose()?;
+    let as_subject = |part: &Named<'_>| match part {
+        Named::Resource(_, resource) => ClearSubject::Resource(resource.id.clone()),
+        _ => ClearSubject::Group(part.group().id.clone()),
     };
-    let is_meant = |moved: &GroupId| match &subject {
-        ClearSubject::All => true,
-        ClearSubject::Group(group) => group == moved,
-        ClearSubject::Resource(id) => record.model.resource(id).is_some_and(|(group, _)| group.id == *moved),
-    };
+    let subjects = named.as_ref().map_or(vec![ClearSubject::All], |it| it.parts().iter().map(as_subject).collect());
+    let is_meant =
+        |moved: &GroupId| named.as_ref().is_none_or(|it| it.parts().iter().any(|it| it.group().id == *moved));
     // Who is placed by scores goes where they put it; others stay.
     let is_wished = |group: &GroupId| cluster.rules().names(plain_name(group.as_str()).0);
     let moved: Vec<&str> =
@@ -353,8 +349,12 @@ pub(crate) fn clearing(
             moved.join(", ")
         )),
     };
-    let request = requests.next_request(cluster);
-    let entry = Entry::Clear { request: request.clone(), subject };
+    let mut clear = |subject| (requests.next_request(cluster), subject);
+    let numbered: Vec<_> = subjects.into_iter().map(&mut clear).collect();
+    let request = numbered[0].0.clone();
+    let mut entries: Vec<Entry> =
+        numbered.into_iter().map(|(request, subject)| Entry::Clear { request, subject }).collect();
+    let entry = if entries.len() == 1 { entries.remove(0) } else { Entry::Batch(entries) };
     Ok(Wish::new(request, entry, goal))
 }
 

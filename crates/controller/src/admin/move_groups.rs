@@ -6,7 +6,7 @@ use crate::effects::refused;
 use crate::requests::names::find;
 use hearth_cib::Record;
 use hearth_control::Reply;
-use hearth_types::{GroupId, NodeName, promoted_name};
+use hearth_types::{GroupId, NodeName};
 
 /// What is named, or everything that runs on `from`, to that node or to any other one.
 pub(crate) fn to_move(
@@ -31,20 +31,20 @@ pub(crate) fn to_move(
         let groups = groups.map(|group| group.id.clone()).filter(|group| node_of(group).as_ref() == Some(&from));
         return Ok(Moves { groups: groups.collect(), to, away_from: Some(from) });
     };
-    // Of a promotable clone its promoted role moves.
-    let right = GroupId::from(promoted_name(name, 0));
-    let group = match record.model.group(&right) {
-        Some(group) => group.id.clone(),
-        None => find(cluster, record, name)?.group().id.clone(),
-    };
+    let group = find(cluster, record, name)?.group();
+    if group.is_copy() && group.resources[0].instance_number().is_none() {
+        let help = "to keep a clone off a node, add a location with -inf, or run `hearth node standby NODE`";
+        return Err(refused(format!("{name} has one instance for each node, so it cannot move"), Some(help), false));
+    }
+    let (label, group) = (cluster.config().label(&group.id), group.id.clone());
     let Some(current) = node_of(&group) else {
-        let help = format!("`hearth why {group}` shows the reason");
-        return Err(refused(format!("{group} is not running on any node"), Some(&help), false));
+        let help = format!("`hearth why {label}` shows the reason");
+        return Err(refused(format!("{label} is not running on any node"), Some(&help), false));
     };
     // A move to the present node replaces an earlier one that is still waiting.
     let is_leaving = record.placements.get(&group).is_some_and(|placement| !placement.allows(&current));
     if to.as_ref() == Some(&current) && !is_leaving {
-        let text = format!("Nothing to do: {group} is already running on {current}.");
+        let text = format!("Nothing to do: {label} is already running on {current}.");
         return Err(Reply::Done { text, took_ms: 0, notes: Vec::new() });
     }
     let away_from = to.is_none().then_some(current);

@@ -147,17 +147,15 @@ fn members_named<'a>(
     name: &str,
     action: ResourceAction,
 ) -> Result<Members<'a>, Reply> {
-    let is_instance = |(group, it): &(&GroupSpec, &ResourceSpec)| {
-        it.is_copy() && !it.is_right() && (it.primitive() == name || plain_name(group.id.as_str()).0 == name)
-    };
-    let instances: Members<'a> = record.model.resources().filter(is_instance).collect();
-    if !instances.is_empty() {
-        return Ok(instances);
-    }
-    let members: Members<'a> = match find(cluster, record, name)? {
-        Named::Group(group) => group.resources.iter().map(|member| (group, member)).collect(),
+    let named = find(cluster, record, name)?;
+    let members_of = |part: &Named<'a>| match *part {
         Named::Resource(group, member) => vec![(group, member)],
+        _ => part.group().resources.iter().map(|member| (part.group(), member)).collect(),
     };
+    let members: Members<'a> = named.parts().iter().flat_map(members_of).collect();
+    if matches!(named, Named::Clone(_)) {
+        return Ok(members.into_iter().filter(|(_, it)| !it.is_right()).collect());
+    }
     match members.first().filter(|(_, it)| it.is_copy() && action != ResourceAction::Restart) {
         Some((group, _)) => {
             let clone = plain_name(group.id.as_str()).0;

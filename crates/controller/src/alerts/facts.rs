@@ -44,7 +44,8 @@ pub(crate) fn alert_applied(alerts: &mut Alerts, cluster: &Cluster, now: Timesta
             node,
             format!("{node} is down: a majority of the nodes is receiving no heartbeats from it."),
         ),
-        // It is heard, and to be turned off.
+        Entry::Batch(entries) if matches!(entries.first(), Some(Entry::Clear { .. })) => alerts.facts.failed.clear(),
+        // The node is still sending heartbeats, and will be fenced.
         Entry::Batch(entries) => {
             if let [Entry::Lost { node, .. }, Entry::Unclean { reason, .. }] = &entries[..] {
                 alert_lost(alerts, cluster, now, node, format!("{node} is down: {reason}."));
@@ -176,7 +177,7 @@ fn alert_taken(alerts: &mut Alerts, cluster: &Cluster, now: Timestamp, resource:
     if is_failover {
         alerts.totals.count_failover(&group);
     }
-    let text = format!("{group} is running on {to}, taken over from {from}: {reason}.");
+    let text = format!("{} is running on {to}, taken over from {from}: {reason}.", cluster.config().label(&group));
     alert_decided(alerts, cluster, now, AlertKind::Takeover { group }, &to, text);
 }
 

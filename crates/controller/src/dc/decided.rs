@@ -39,6 +39,7 @@ impl Dc {
 
 fn tell_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry) {
     alert_applied(&mut fx.alerts, cluster, now, entry);
+    let label = |group| cluster.config().label(group);
     let (severity, name, subject, text) = match entry {
         Entry::Batch(entries) => match (called_off(entries), &entries[..]) {
             (Some((node, how)), _) => off(node, how),
@@ -71,13 +72,7 @@ fn tell_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry
         Entry::Renew { node, .. } => {
             (Severity::Info, "node-renewed", node.to_string(), format!("{node} was not down and remains a member."))
         }
-        Entry::Watched { node, timeout_ms: Some(timeout), .. } => {
-            let text = format!("{node} has armed its watchdog (reset within {:?}).", reset_within(*timeout));
-            (Severity::Info, "node-watched", node.to_string(), text)
-        }
-        Entry::Watched { node, timeout_ms: None, .. } => {
-            (Severity::Warning, "node-unwatched", node.to_string(), format!("{node} no longer has an armed watchdog."))
-        }
+        Entry::Watched { node, timeout_ms, .. } => watchdog_changed(node, *timeout_ms),
         Entry::Reset { node, .. } => {
             let text = format!("{node} has been reset by its watchdog, so its groups can fail over.");
             (Severity::Warning, "watchdog-proven", node.to_string(), text)
@@ -104,17 +99,20 @@ fn tell_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry
             (Severity::Info, "node-clean", node.to_string(), text)
         }
         Entry::Assign { group, node, reason } | Entry::Migrate { group, node, reason } => {
-            return note_assignment(fx, now, (group, node), reason, matches!(entry, Entry::Migrate { .. }));
+            let is_live = matches!(entry, Entry::Migrate { .. });
+            return note_assignment(fx, now, (group, label(group), node), reason, is_live);
         }
         Entry::Unassign { group, reason } => {
-            (Severity::Info, "group-unassigned", group.to_string(), format!("Stopping {group}: {reason}."))
+            (Severity::Info, "group-unassigned", group.to_string(), format!("Stopping {}: {reason}.", label(group)))
         }
-        Entry::Limit { group, from, reason } => limited(group, from.as_ref(), reason),
+        Entry::Limit { group, from, reason } => limited((group, label(group)), from.as_ref(), reason),
         Entry::Override { change, by, .. } => overridden(change, by),
         Entry::Report(report) => return note_report(cluster, fx, now, report),
-        Entry::Move { by, groups, .. } => move_requested(groups, by),
+        Entry::Move { by, groups, .. } => move_requested(&groups.iter().map(label).collect::<Vec<_>>(), by),
         Entry::EndPlacement { failed_check: None, .. } => return,
-        Entry::EndPlacement { group, failed_check: Some((node, check)), .. } => move_ended(group, node, check),
+        Entry::EndPlacement { group, failed_check: Some((node, check)), .. } => {
+            move_ended((group, label(group)), node, check)
+        }
         Entry::Failback { by, .. } => {
             (Severity::Info, "failback-requested", "record".to_owned(), failback_requested(entry, by))
         }
@@ -136,6 +134,20 @@ fn tell_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry
         }
     };
     fx.events.note(now, severity, name, subject, text);
+}
+
+fn watchdog_changed(node: &NodeName, timeout_ms: Option<u32>) -> (Severity, &'static str, String, String) {
+    match timeout_ms.map(reset_within) {
+        Some(limit) => (
+            Severity::Info,
+            "node-watched",
+            node.to_string(),
+            format!("{node} has armed its watchdog (reset within {limit:?})."),
+        ),
+        None => {
+            (Severity::Warning, "node-unwatched", node.to_string(), format!("{node} no longer has an armed watchdog."))
+        }
+    }
 }
 
 /// Reports a version that the nodes will install, unless it has lost a race.
@@ -214,27 +226,30 @@ fn configured(groups: usize) -> (Severity, &'static str, String, String) {
 fn note_assignment(
     fx: &mut Effects,
     now: Timestamp,
-    (group, node): (&GroupId, &NodeName),
+    (group, label, node): (&GroupId, &str, &NodeName),
     reason: &str,
     is_live: bool,
 ) {
     let reason = hearth_scheduler::reason::render(reason, |_| false);
     let text = match is_live {
-        true => format!("{group} will move to {node} by live migration: {reason}."),
-        false => format!("{group} will run on {node}: {reason}."),
+        true => format!("{label} will move to {node} by live migration: {reason}."),
+        false => format!("{label} will run on {node}: {reason}."),
     };
     fx.events.note(now, Severity::Info, "group-assigned", group, text);
     fx.events.attach(EventAssignment { node: node.to_string(), reason });
 }
 
-fn move_requested(groups: &[GroupId], by: &str) -> (Severity, &'static str, String, String) {
-    let names: Vec<&str> = groups.iter().map(GroupId::as_str).collect();
+fn move_requested(names: &[&str], by: &str) -> (Severity, &'static str, String, String) {
     let text = format!("A move of {} was requested ({by}).", names.join(", "));
     (Severity::Info, "move-requested", "record".to_owned(), text)
 }
 
-fn move_ended(group: &GroupId, node: &NodeName, check: &str) -> (Severity, &'static str, String, String) {
-    let text = format!("An earlier move or adoption no longer keeps {group} on {node}, which fails the check {check}.");
+fn move_ended(
+    (group, label): (&GroupId, &str),
+    node: &NodeName,
+    check: &str,
+) -> (Severity, &'static str, String, String) {
+    let text = format!("An earlier move or adoption no longer keeps {label} on {node}, which fails the check {check}.");
     (Severity::Info, "move-ended", group.to_string(), text)
 }
 
@@ -246,10 +261,14 @@ fn failback_requested(entry: &Entry, by: &str) -> String {
     }
 }
 
-fn limited(group: &GroupId, from: Option<&ResourceId>, reason: &str) -> (Severity, &'static str, String, String) {
+fn limited(
+    (group, label): (&GroupId, &str),
+    from: Option<&ResourceId>,
+    reason: &str,
+) -> (Severity, &'static str, String, String) {
     let text = match from {
-        Some(from) => format!("In {group}, {from} and the resources after it will not run: {reason}."),
-        None => format!("All members of {group} can run again."),
+        Some(from) => format!("In {label}, {from} and the resources after it will not run: {reason}."),
+        None => format!("All members of {label} can run again."),
     };
     (Severity::Info, "group-limited", group.to_string(), text)
 }

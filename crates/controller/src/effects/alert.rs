@@ -67,6 +67,13 @@ pub enum AlertKind {
         /// Which.
         group: GroupId,
     },
+    /// A condition that the status shows has lasted for a while, or has ended.
+    Condition {
+        /// Which condition.
+        condition: Condition,
+        /// False if it has ended.
+        holds: bool,
+    },
     /// An operation of a resource failed on the node.
     Failed {
         /// Which.
@@ -78,6 +85,18 @@ pub enum AlertKind {
         /// How often it is looked after, if it is.
         monitor: Option<Duration>,
     },
+}
+
+/// A state of the cluster that needs an operator if it lasts.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Condition {
+    /// This group should be running and is not.
+    GroupDown(GroupId),
+    /// The forecast has a risk that a fault or a command has caused.
+    AtRisk,
+    /// The heartbeat path of this name passes no heartbeats from a node that is online.
+    LinkDown(String),
 }
 
 /// What is known of a fence device.
@@ -110,6 +129,14 @@ impl Alert {
             AlertKind::FenceDevice { state: DeviceState::Works, .. } => "fence-device-works",
             AlertKind::Takeover { .. } => "takeover",
             AlertKind::Failed { .. } => "resource-failed",
+            AlertKind::Condition { condition, holds } => match (condition, holds) {
+                (Condition::GroupDown(_), true) => "group-down",
+                (Condition::GroupDown(_), false) => "group-up",
+                (Condition::AtRisk, true) => "failover-at-risk",
+                (Condition::AtRisk, false) => "failover-ready",
+                (Condition::LinkDown(_), true) => "link-down",
+                (Condition::LinkDown(_), false) => "link-up",
+            },
         }
     }
 
@@ -121,6 +148,7 @@ impl Alert {
             AlertKind::FenceDevice { device, .. } => format!("device {device}"),
             AlertKind::Takeover { group } => format!("takeover {group}"),
             AlertKind::Failed { resource, action, .. } => format!("{action} {resource} {}", self.node),
+            AlertKind::Condition { condition, .. } => format!("{condition:?}"),
             AlertKind::Test
             | AlertKind::Drill
             | AlertKind::NodeLeftOut
@@ -157,6 +185,11 @@ impl Alert {
                 let code = code.filter(|code| *code != 0).unwrap_or(1);
                 resource(id.as_str(), *action, code, monitor.filter(|_| *action == OpAction::Monitor))
             }
+            AlertKind::Condition { condition: Condition::GroupDown(group), holds } => {
+                // 7 is the OCF code for "not running".
+                resource(group.as_str(), OpAction::Monitor, if *holds { 7 } else { 0 }, None)
+            }
+            AlertKind::Condition { .. } => self.about_node(&self.name().replace('-', " ")),
             AlertKind::Test => self.about_node("test"),
             AlertKind::Drill => self.about_node("drill"),
             AlertKind::NodeLost => self.about_node("lost"),

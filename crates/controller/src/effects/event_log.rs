@@ -77,11 +77,14 @@ impl EventLog {
             _ if is_loss => self.losses.insert(subject.clone(), id).filter(|_| name != "node-died"),
             _ => None,
         };
-        let cause = before.or(self.cause).or_else(|| match name {
+        // A failure of something that was running has no cause in the history.
+        let current = self.cause.filter(|_| name != "monitor-failed");
+        let cause = before.or(current).or_else(|| match name {
+            "monitor-failed" => None,
             // A decision about a group follows from the newest fact, what is done from what was decided.
             _ if name.starts_with("group-") => self.fact,
             _ if FOLLOWS.iter().any(|prefix| name.starts_with(prefix)) => {
-                self.latest.get(&subject).copied().or(self.fact)
+                self.latest.get(&subject).copied().filter(|id| !self.ends_chain(*id)).or(self.fact)
             }
             _ => None,
         });
@@ -108,6 +111,12 @@ impl EventLog {
         self.events.push_back(event.clone().into());
         self.fresh.push(event);
         id
+    }
+
+    /// Returns true for an event after which its resource is at rest, so that the next event begins another chain of causes.
+    fn ends_chain(&self, id: EventId) -> bool {
+        let event = self.events.get(self.events.partition_point(|event| event.id < id)).filter(|event| event.id == id);
+        event.is_none_or(|event| matches!(&*event.name, "resource-started" | "resource-found" | "resource-adopted"))
     }
 
     /// Attaches an assignment to the event that was just noted.

@@ -13,16 +13,9 @@ use hearth_membership::Liveness;
 use hearth_types::{NodeName, PermitKind, Timestamp};
 use std::time::Duration;
 
-/// Returns the protection that ha.cf configures. A tiebreaker has no effect on a single node.
+/// Returns the protection that ha.cf configures.
 pub(crate) fn policy(cluster: &Cluster) -> Policy {
-    let settings = &cluster.config().cluster;
-    let has_peer = settings.nodes.len() > 1;
-    Policy {
-        fencing: settings.fencing.is_configured(),
-        tiebreaker_ping: has_peer && settings.permits.tiebreaker_ping,
-        tiebreaker_disk: has_peer && settings.tiebreaker_disk.is_some(),
-        unfenced: settings.permits.unfenced,
-    }
+    hearth_forecast::policy(&cluster.config().cluster)
 }
 
 impl EpochState {

@@ -9,7 +9,7 @@ use crate::fencing::Fencing;
 use crate::fencing::results::device_name;
 use crate::{Output, Severity};
 use hearth_config::FenceKind;
-use hearth_types::{FenceId, FenceTask, Timestamp};
+use hearth_types::{FenceId, FenceTask, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -64,6 +64,19 @@ impl Fencing {
     /// What a device last said when it was asked whether it works.
     pub(crate) fn last_check(&self, device: usize) -> Option<&Result<String, String>> {
         self.checks.get(&device)?.last.as_ref().map(|(_, result)| result)
+    }
+
+    /// Returns the value of [`hearth_forecast::CANNOT_FENCE`], if a device has failed its check on every level for some node.
+    pub(crate) fn unfenceable_nodes(&self, cluster: &Cluster) -> Option<String> {
+        let fails = |device: &usize| self.last_check(*device).is_some_and(Result::is_err);
+        let first = self.checks.keys().find(|device| fails(device))?;
+        let is_unfenceable = |node: &&NodeName| {
+            let levels = cluster.fence_levels(node);
+            !levels.is_empty() && levels.iter().all(|level| level.iter().any(fails))
+        };
+        let targets: Vec<&NodeName> = cluster.config().cluster.nodes.iter().filter(is_unfenceable).collect();
+        let device = cluster.fence_levels(targets.first()?).concat().into_iter().find(fails).unwrap_or(*first);
+        Some(hearth_forecast::cannot_fence_value(&targets, &device_name(cluster, device)))
     }
 
     /// Every device that this node can use is asked on a schedule whether it would work (R-PAIR-4).

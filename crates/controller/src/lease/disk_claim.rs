@@ -67,6 +67,11 @@ impl DiskClaim {
         self.answer.is_some() && self.trouble.is_none()
     }
 
+    /// Returns true if a tiebreaker disk is in use and the last access has failed.
+    pub(crate) fn has_error(&self) -> bool {
+        self.told.is_some() && self.trouble.is_some()
+    }
+
     /// Until when the disk favours this node.
     fn favoured_until(&self, lease: Duration) -> Option<Timestamp> {
         let wanted = matches!(self.told.as_ref()?.want, ClaimWant::Hold { .. });

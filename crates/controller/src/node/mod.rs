@@ -12,7 +12,7 @@ use crate::admin::shutdown::shutdown_deadline;
 use crate::admin::versions::{Installer, report_failure};
 use crate::agreement::Agreement;
 use crate::agreement::message::PeerMessage;
-use crate::alerts::{alert_program, report_hook_failure, send_alerts, take_alert};
+use crate::alerts::{alert_alone, alert_program, report_hook_failure, send_alerts, take_alert};
 use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::Effects;
@@ -23,7 +23,7 @@ use crate::lease::Lease;
 use crate::report::view::View;
 use crate::requests::Requests;
 use crate::resources::Resources;
-use crate::{Input, Output, TimerKind};
+use crate::{AlertKind, Input, Output, TimerKind};
 use hearth_executor::{ExecutorInput, Rights};
 use hearth_types::{OpAction, Timestamp};
 use hearth_wire::Message;
@@ -236,6 +236,10 @@ impl Node {
             Input::HookFailed { program, text } => {
                 report_hook_failure(&mut self.fx, &self.cluster, now, &program, text)
             }
+            Input::Condition { condition, holds, text } => {
+                let what = AlertKind::Condition { condition, holds };
+                alert_alone(&mut self.fx.alerts, &self.cluster, now, what, self.cluster.local(), text);
+            }
             Input::WatchMembers(members) => self.resources.watch_members(members),
             Input::Address(report) => self.resources.on_address_report(&self.cluster, &mut self.fx, now, report),
             Input::ListChanged { id, result } => {
@@ -378,6 +382,7 @@ impl Node {
             self.run_executor(now);
             self.lease.report(&mut self.cluster, &mut self.agreement, &mut self.resources, now);
             self.resources.follow_address_reports(&self.cluster, &mut self.fx, now);
+            self.publish_local_faults(now);
             self.resources.attributes_mut().tell_attributes(&mut self.cluster, &mut self.agreement, now);
             self.update_record(now);
             self.answer_orders(now);
@@ -466,6 +471,7 @@ impl Node {
         soonest.judges(self.dc.failure_deadline(&self.cluster), TimerKind::Operation);
         soonest.judges(self.resources.attributes().attributes_due(&self.cluster), TimerKind::Ledger);
         soonest.judges(self.resources.node_check_deadline(&self.cluster), TimerKind::Operation);
+        soonest.judges(self.resources.blocked_deadline(self.cluster.last_wake_at()), TimerKind::Operation);
         soonest.judges(self.cluster.wire_due(), TimerKind::Ledger);
         // While nothing is under way the ledger's clock runs along with the heartbeats.
         let without_dc = !self.cluster.ledger().has_dc() && !self.cluster.ledger().is_learner();

@@ -53,6 +53,24 @@ impl Node {
         }
     }
 
+    /// Publishes the faults that only this node can see, so that the status is the same on every node.
+    pub(super) fn publish_local_faults(&mut self, now: Timestamp) {
+        let (cluster, local) = (&self.cluster, self.cluster.local());
+        let Some(record) = cluster.record().filter(|record| record.wire_version >= hearth_cib::ATTRIBUTES_FROM) else {
+            return;
+        };
+        // The cluster state accepts attributes only from the run that it has admitted.
+        if !record.is_admitted(local) || record.nodes[local].incarnation != cluster.incarnation() {
+            return;
+        }
+
+        self.resources.publish_blocked_starts(cluster, record, now);
+        let cannot_lock = self.lease.disk_claim().has_error().then(|| "yes".to_owned());
+        let attributes = self.resources.attributes_mut();
+        attributes.set_local(cluster, now, hearth_forecast::CANNOT_FENCE, self.fencing.unfenceable_nodes(cluster));
+        attributes.set_local(cluster, now, hearth_forecast::CANNOT_LOCK, cannot_lock);
+    }
+
     /// Tells the executor what changed since it was last told, and runs what is due.
     pub(super) fn run_executor(&mut self, now: Timestamp) {
         let failing = self.cluster.failing();
@@ -87,6 +105,7 @@ impl Node {
                 None => self.resources.shadow().cloned(),
             };
             if let Some(record) = record {
+                self.resources.notify_implied_stops(&self.cluster, &record, now);
                 self.tell(now, ExecutorInput::RecordChanged(&record));
             }
         }
@@ -186,7 +205,10 @@ impl Node {
             ExecutorOutput::TellCopies { resource, action, is_done } => {
                 self.resources.tell_copies(&self.cluster, now, resource, action, is_done);
             }
-            ExecutorOutput::Waiting { resource, reason } => self.resources.waits(resource, reason),
+            ExecutorOutput::Waiting { resource, reason, blocks_start } => {
+                self.resources.set_start_blocked(&resource, blocks_start, now);
+                self.resources.waits(resource, reason);
+            }
             ExecutorOutput::Note(note) => note_executor(&mut self.fx, &self.cluster, now, note),
             ExecutorOutput::CancelOp(id) => self.fx.out.push(Output::CancelOp(id)),
             ExecutorOutput::Shut(resources) => self.fx.out.push(Output::GateShut { resources }),

@@ -23,7 +23,7 @@ fn online_nodes(status: &Status) -> impl Iterator<Item = &str> {
     status.nodes.iter().filter(|node| node.online).map(|node| node.name.as_str())
 }
 
-/// Returns the findings, and marks each running group that clients cannot reach as still starting, which counts as an outage.
+/// Returns the findings, and marks each running group that clients cannot reach as starting or blocked, which counts as an outage.
 pub(super) fn review(cluster: &Cluster, status: &mut Status) -> Vec<Finding> {
     let addressing = &cluster.config().addressing;
     let mut findings = Vec::new();
@@ -51,8 +51,12 @@ pub(super) fn review(cluster: &Cluster, status: &mut Status) -> Vec<Finding> {
     findings.extend(addressing.anycast_addresses().map(|ip| anycast(status, ip)));
     for (index, finding) in unreachable {
         let group = &mut status.groups[index];
-        (group.state, group.health) = ("starting".to_owned(), Some(GroupHealth::Changing));
         group.reason = finding.text.trim_end_matches('.').to_owned();
+        if finding.health == "failed" {
+            (group.state, group.health) = ("blocked".to_owned(), Some(GroupHealth::Failed));
+        } else {
+            (group.state, group.health) = ("starting".to_owned(), Some(GroupHealth::Changing));
+        }
         findings.insert(0, finding);
     }
     findings
@@ -121,7 +125,9 @@ pub(super) fn add_findings(mut headline: Headline, findings: Vec<Finding>) -> He
         if health == "failed" || headline.health == "ok" {
             headline.health = health;
         }
-        headline.details.push(text);
+        if !headline.service.contains(text.trim_end_matches('.')) {
+            headline.details.push(text);
+        }
     }
     headline
 }

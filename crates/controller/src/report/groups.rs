@@ -3,22 +3,19 @@
 use crate::admin::maintenance;
 use crate::cluster::Cluster;
 use crate::fencing::Fencing;
-use crate::report::health::{assess_health, clone_role};
+use crate::report::health::assess_health;
 use crate::report::is_silent;
 use crate::report::latest_event::latest_event;
-use crate::report::risk::has_spare_vote;
 use crate::report::view::View;
 use crate::requests::names::find;
 use crate::resources::Resources;
+use crate::resources::blocked::start_blocker;
 use hearth_cib::{Assignment, MemberState, Record, ResourceState};
 use hearth_control::{GroupView, Reply, ResourceView, Why, WhyNode};
 use hearth_executor::LocalState;
 use hearth_scheduler::{Demand, Placement, Plan};
 use hearth_types::output::brief_failure;
 use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId, ResourceSpec};
-
-/// The most nodes in [`GroupView::standbys`], so that the status of a large cluster stays small.
-const STANDBYS_SHOWN: usize = 3;
 
 /// Why a group does not run.
 struct Told {
@@ -76,7 +73,7 @@ fn group_state(
     } else if states.contains(&"failed") {
         "failed"
     } else if assigned && !states.contains(&"stopped") {
-        "starting"
+        if start_blocker(record, group).is_some() { "blocked" } else { "starting" }
     } else if assigned || states.iter().all(|state| *state == "stopped") {
         "stopped"
     } else {
@@ -165,17 +162,14 @@ impl View<'_> {
 
     pub(super) fn group_views(&self, record: Option<&Record>, plan: &Plan) -> Vec<GroupView> {
         let Some(record) = record else { return Vec::new() };
-        let can_fail_over = self.cluster.has_quorum() && has_spare_vote(self.cluster);
         let view = |(group, placement): (&GroupSpec, &Placement)| {
-            let standbys = placement.alternatives.iter().filter(|other| other.could_run && can_fail_over);
-            let standbys = standbys.take(STANDBYS_SHOWN).map(|other| other.node.to_string());
             let (assignment, placement) = (record.assignments.get(&group.id), Some(placement));
             let state = group_state(self.resources, self.cluster, record, group, placement);
-            let waits = group.resources.iter().find_map(|it| self.resources.waiting().get(&it.id));
+            let waits = self.wait_of(record, group);
             let reason = match (state, blocked(placement)) {
                 ("started", _) => reason_now(assignment, placement),
                 (state, blocked) => {
-                    let why = blocked.or(waits.map(|why| Told::plain(why)));
+                    let why = blocked.or(waits.map(Told::plain));
                     let why = why.unwrap_or_else(|| unblocked(self.cluster, record, group, state, placement));
                     let why = with_way_out(self.fencing, self.cluster, record, group, state, why);
                     // The executor or the takeover decision names the reply where this node itself is waiting for it.
@@ -196,12 +190,19 @@ impl View<'_> {
                 asked: nodes_asked(record, &group.id),
                 health: None,
                 name: self.cluster.config().names.get(&group.id).cloned(),
-                standbys: clone_role(group).is_none_or(|(_, is_role)| is_role).then(|| standbys.collect()),
+                standbys: group.clone_role().is_none_or(|(_, is_role)| is_role).then(Vec::new),
+                losses: Vec::new(),
             }
         };
         let mut views: Vec<GroupView> = record.model.groups.iter().zip(&plan.placements).map(view).collect();
         assess_health(self.cluster, record, plan, &mut views);
         views
+    }
+
+    /// Returns what the start or stop of a group is waiting for, on this node or on its owner.
+    fn wait_of<'a>(&'a self, record: &'a Record, group: &GroupSpec) -> Option<&'a str> {
+        let local = group.resources.iter().find_map(|it| self.resources.waiting().get(&it.id));
+        local.map(String::as_str).or_else(|| start_blocker(record, group))
     }
 
     /// Explains one placement.
@@ -214,22 +215,20 @@ impl View<'_> {
             return Reply::Refused { reason: format!("this node is not ready: {why}"), help: None, quorum: true };
         };
         match find(self.cluster, record, name) {
-            Ok(named) => Reply::Why { why: self.explain(record, named.group(), name) },
+            Ok(named) => Reply::Why { why: self.explain_named(record, &named, name) },
             Err(answer) => answer,
         }
     }
 
-    fn explain(&self, record: &Record, group: &GroupSpec, name: &str) -> Why {
-        let plan = hearth_scheduler::plan(record, &self.dc.alive(self.cluster));
+    pub(super) fn explain(&self, record: &Record, plan: &Plan, group: &GroupSpec, name: &str) -> Why {
         let placement = plan.placements.iter().find(|placement| placement.group == group.id);
         let assignment = record.assignments.get(&group.id);
         let state = group_state(self.resources, self.cluster, record, group, placement);
         let reason = reason_now(assignment, placement);
-        let waits =
-            group.resources.iter().find_map(|it| self.resources.waiting().get(&it.id)).map(|why| Told::plain(why));
+        let waits = self.wait_of(record, group).map(Told::plain);
         let why = || blocked(placement).unwrap_or_else(|| unblocked(self.cluster, record, group, state, placement));
         let is_state = if state == "failed" { "has failed".to_owned() } else { format!("is {state}") };
-        let label = crate::requests::names::label(self.cluster, &group.id);
+        let label = self.cluster.config().label(&group.id);
         let answer = match (self.out_of_reach(record, group, label), assignment, state) {
             (Some(text), _, _) => text,
             (None, Some(assignment), "started") => {
@@ -251,11 +250,16 @@ impl View<'_> {
         let mut nodes = Vec::new();
         if let Some(assignment) = assignment {
             let reason = reason_now(Some(assignment), placement);
-            nodes.push(WhyNode { node: assignment.node.to_string(), chosen: true, reason });
+            nodes.push(WhyNode { node: assignment.node.to_string(), chosen: true, reason, score: None });
         }
         for other in placement.into_iter().flat_map(|placement| &placement.alternatives) {
             if !nodes.iter().any(|known| known.node == other.node.as_str()) {
-                nodes.push(WhyNode { node: other.node.to_string(), chosen: false, reason: other.against.clone() });
+                nodes.push(WhyNode {
+                    node: other.node.to_string(),
+                    chosen: false,
+                    reason: other.against.clone(),
+                    score: None,
+                });
             }
         }
         let mut subjects: Vec<&str> = vec![group.id.as_str()];

@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use hearth_cib::Record;
 use hearth_control::{GroupHealth, GroupView};
 use hearth_scheduler::{Demand, Plan};
-use hearth_types::{GroupSpec, plain_name};
+use hearth_types::GroupSpec;
 use std::collections::BTreeSet;
 
 /// Fills in the health of all groups. `views` and the plan's placements are in the order of the cluster state.
@@ -15,11 +15,11 @@ pub(super) fn assess_health(cluster: &Cluster, record: &Record, plan: &Plan, vie
         .map(|((group, view), it)| own_health(cluster, record, group, view, it.demand))
         .collect();
     let running: BTreeSet<_> =
-        groups().filter(|(_, view)| view.state == "started").filter_map(|(it, _)| clone_role(it)).collect();
+        groups().filter(|(_, view)| view.state == "started").filter_map(|(it, _)| it.clone_role()).collect();
     for (at, (group, view)) in record.model.groups.iter().zip(views).enumerate() {
         view.health = Some(match own[at] {
             GroupHealth::Failed if own[root_cause(record, plan, at)] == GroupHealth::Changing => GroupHealth::Changing,
-            GroupHealth::Failed if clone_role(group).is_some_and(|it| running.contains(&it)) => GroupHealth::Degraded,
+            GroupHealth::Failed if group.clone_role().is_some_and(|it| running.contains(&it)) => GroupHealth::Degraded,
             health => health,
         });
     }
@@ -38,11 +38,6 @@ fn own_health(cluster: &Cluster, record: &Record, group: &GroupSpec, view: &Grou
         ("stopped", _) if is_restarting() => GroupHealth::Changing,
         _ => GroupHealth::Failed,
     }
-}
-
-/// Returns the clone of a group and whether the group is its promoted role, or `None` if it belongs to no clone.
-pub(super) fn clone_role(group: &GroupSpec) -> Option<(&str, bool)> {
-    group.resources.first().filter(|head| head.is_copy()).map(|_| plain_name(group.id.as_str()))
 }
 
 /// Follows the predecessors that the group at `at` is waiting for, and returns the index of the last one.

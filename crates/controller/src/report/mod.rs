@@ -2,26 +2,28 @@
 
 mod addressing;
 mod answers;
+mod forecast;
 pub(crate) mod groups;
 mod health;
 mod latest_event;
 mod nodes;
 mod outage;
 mod risk;
+mod scores;
 mod summary;
 pub(crate) mod view;
 
 use crate::admin::maintenance::maintenance_views;
 use crate::cluster::Cluster;
-use crate::epoch::evidence::policy;
 use crate::lease::disk_claim::note_counted_on;
 use crate::report::summary::Headline;
 use crate::report::view::View;
 use hearth_cib::{Failure, Record};
 use hearth_control::{EpochStatus, FailureView, InternalStatus, LastChange, PingView, Status};
+use hearth_forecast::Forecast;
 use hearth_model::graph::NodeCheck;
 use hearth_types::{NodeName, OpAction, ResourceId, Timestamp};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Layout of [`Status`]; rises only when a field changes its meaning.
@@ -57,11 +59,19 @@ fn failed_checks(cluster: &Cluster) -> BTreeMap<String, Vec<(String, String)>> {
     failed
 }
 
+/// Returns the value of [`InternalStatus::assigned_since_join`].
+fn assigned_since_join(cluster: &Cluster) -> BTreeSet<String> {
+    let Some((record, (_, joined))) = cluster.record().zip(cluster.admissions().get(cluster.local())) else {
+        return BTreeSet::new();
+    };
+    let newer = record.assignments.iter().filter(|(_, assignment)| assignment.id.0 > joined.0);
+    newer.map(|(group, _)| group.to_string()).collect()
+}
+
 impl View<'_> {
-    /// One sentence on what the permits do not protect from (R-PAIR-4).
-    fn protection(&self, now: Timestamp) -> String {
-        let nodes = self.cluster.config().cluster.nodes.len();
-        let sentence = hearth_fencer::protection(policy(self.cluster), nodes, self.cluster.starts_alone());
+    /// Returns line 2 of the status, followed by the errors of this node's fence devices or tiebreaker (R-PAIR-4).
+    fn protection(&self, now: Timestamp, forecast: Option<(&Record, &Forecast)>) -> String {
+        let sentence = hearth_forecast::protection(self.cluster.config(), forecast);
         let trouble = self.fencing.fence_trouble(self.cluster, now).or_else(|| self.lease.disk_claim().note());
         trouble.map_or(sentence.clone(), |trouble| format!("{sentence} {trouble}"))
     }
@@ -69,12 +79,16 @@ impl View<'_> {
     /// The state; wall times are zero or on the node's own clock (`at`), the driver fills them in.
     pub(crate) fn status(&self, now: Timestamp) -> Status {
         let record = self.cluster.ledger().record();
-        let plan =
-            record.map(|record| hearth_scheduler::plan(record, &self.dc.alive(self.cluster))).unwrap_or_default();
-        let groups = self.group_views(record, &plan);
+        let alive = self.dc.alive(self.cluster);
+        let plan = record.map(|record| hearth_scheduler::plan(record, &alive)).unwrap_or_default();
+        let forecast = record.and_then(|record| self.forecast(record, &alive));
+        let mut groups = self.group_views(record, &plan);
+        if let Some((record, forecast)) = record.zip(forecast.as_ref()) {
+            forecast::add_losses(record, &plan, forecast, &mut groups);
+        }
         let mut status = Status {
             schema: SCHEMA,
-            protection: self.protection(now),
+            protection: self.protection(now, record.zip(forecast.as_ref())),
             local: self.cluster.local().to_string(),
             cluster: self.cluster.config().cluster.name.clone(),
             version: self.cluster.version().to_owned(),
@@ -106,13 +120,14 @@ impl View<'_> {
         };
         let findings = addressing::review(self.cluster, &mut status);
         let Headline { health, service, details, .. } =
-            addressing::add_findings(self.summary(now, &status, &plan), findings);
+            addressing::add_findings(self.summary(now, &status, &plan, &forecast.unwrap_or_default()), findings);
         status.health = health.to_owned();
         status.summary = details.iter().fold(service.clone(), |text, sentence| format!("{text} {sentence}"));
         status.internal = InternalStatus {
             service,
             details,
             stop_reasons: self.dc.stop_reasons().recent(now),
+            assigned_since_join: assigned_since_join(self.cluster),
             is_reconfigured: self.dc.stop_reasons().is_reconfigured(now),
             failed_checks: failed_checks(self.cluster),
         };

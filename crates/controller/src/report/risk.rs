@@ -1,22 +1,13 @@
 //! The headline of a cluster in which every wanted group is running: what would make the next fault an outage.
 
 use crate::admin::maintenance::rests_any;
-use crate::cluster::Cluster;
+use crate::report::forecast::first_risk;
 use crate::report::summary::{Headline, clause_about, enumerate, refused_lately};
 use crate::report::view::View;
-use hearth_cib::{NodeRecord, Record, Voter};
 use hearth_control::{FailureView, GroupHealth, GroupView, NodeView, Status};
-use hearth_scheduler::{Alternative, Demand, Plan};
+use hearth_forecast::{Forecast, Risk};
 use hearth_types::output::brief_failure;
-use hearth_types::{GroupSpec, NodeName, OpAction, PermitKind, Timestamp};
-
-/// Returns true if the cluster could still decide on a failover after losing one more node. A pair needs no majority for that.
-pub(super) fn has_spare_vote(cluster: &Cluster) -> bool {
-    let Some(record) = cluster.ledger().record().filter(|_| cluster.is_many()) else { return true };
-    let speaks = |voter: &&Voter| voter.name == *cluster.local() || cluster.voter_heartbeat(voter).is_some();
-    let here = |voter: &&Voter| speaks(voter) && !cluster.says_it_cannot_write(&voter.name);
-    record.voters.iter().filter(here).count() > record.majority()
-}
+use hearth_types::{NodeName, PermitKind, Timestamp};
 
 fn node_names(status: &Status, is_wanted: impl Fn(&NodeView) -> bool) -> Vec<&str> {
     status.nodes.iter().filter(|node| is_wanted(node)).map(|node| node.name.as_str()).collect()
@@ -33,11 +24,11 @@ pub(super) fn unwritable_nodes(status: &Status) -> Option<String> {
 
 impl View<'_> {
     /// Returns the headline of a cluster without an outage.
-    pub(super) fn risk(&self, now: Timestamp, status: &Status, plan: &Plan) -> Headline {
+    pub(super) fn risk(&self, now: Timestamp, status: &Status, forecast: &Forecast) -> Headline {
         let running = self.running(status);
         let problem = unclean_nodes(status)
             .or_else(|| unwritable_nodes(status))
-            .or_else(|| self.offline_nodes(now, status))
+            .or_else(|| self.offline_nodes(now, status, forecast))
             .or_else(|| {
                 let text = "Nothing can fail over at the moment: the nodes are electing a coordinator (DC).";
                 (!status.quorum).then(|| text.to_owned())
@@ -46,14 +37,16 @@ impl View<'_> {
                 let (node, why) = self.dc.quarantined(self.cluster).pop_first()?;
                 Some(format!("{node} {why}. Run `hearth release {node}` to end the quarantine."))
             })
-            .or_else(|| self.missing_standby(status, plan))
+            .or_else(|| first_risk(self.cluster.record()?, status, forecast))
             .or_else(|| dead_links(status))
             .or_else(|| past_failures(&status.failures));
         match problem {
             Some(problem) => Headline::new("degraded", format!("{running}.")).and(problem),
             None => {
                 let standby = clause_about(&node_names(status, |node| node.standby), "in standby");
-                Headline::new("ok", format!("{running} and every node is online.")).and(standby.map(|it| it + "."))
+                Headline::new("ok", format!("{running} and every node is online."))
+                    .and(unprotected_groups(status, forecast))
+                    .and(standby.map(|it| it + "."))
             }
         }
     }
@@ -80,7 +73,7 @@ impl View<'_> {
     }
 
     /// Returns sentences about the nodes that are not online: their state, the consequence and the remedy.
-    fn offline_nodes(&self, now: Timestamp, status: &Status) -> Option<String> {
+    fn offline_nodes(&self, now: Timestamp, status: &Status, forecast: &Forecast) -> Option<String> {
         let offline: Vec<&NodeView> = status.nodes.iter().filter(|node| !node.online).collect();
         let names = node_names(status, |node| !node.online);
         let (record, list) = (self.cluster.ledger().record()?, enumerate(&names));
@@ -105,31 +98,23 @@ impl View<'_> {
             |node: &NodeView| node.online && !node.standby && !record.model.is_witness(&NodeName::new(&node.name));
         let consequence = if node_names(status, can_run).len() < 2 {
             ", so there is no standby"
-        } else if !has_spare_vote(self.cluster) {
+        } else if forecast.risks().any(|(.., risk)| *risk == Risk::NoQuorum) {
             ", so the cluster will lose quorum if another node fails"
         } else {
             ""
         };
         Some(format!("{}{consequence}. {remedy}", clause_about(&names, state)?).trim_end().to_owned())
     }
+}
 
-    /// Returns sentences about the first group that no other node could take over, with the obstacle of the first such node.
-    fn missing_standby(&self, status: &Status, plan: &Plan) -> Option<String> {
-        let record = self.cluster.ledger().record()?;
-        let mut groups = record.model.groups.iter().zip(&status.groups).zip(&plan.placements);
-        groups.find_map(|((group, view), placement)| {
-            // A clone instance is bound to its node, and needs no standby.
-            if group.is_copy() || !matches!(placement.demand, Demand::Members(_)) {
-                return None;
-            }
-            let others: Vec<_> =
-                placement.alternatives.iter().filter(|other| !record.model.is_witness(&other.node)).collect();
-            let Alternative { node, against, .. } = others.first().filter(|_| !others.iter().any(|it| it.could_run))?;
-            let which = if status.groups.len() > 1 { format!(" for {}", view.label()) } else { String::new() };
-            let remedy = standby_remedy(record, group, node).map(|remedy| format!(" {remedy}")).unwrap_or_default();
-            Some(format!("There is no standby{which}: {node} {against}.{remedy}"))
-        })
-    }
+/// Returns a sentence that names the groups for which the configuration rules out an automatic failover.
+fn unprotected_groups(status: &Status, forecast: &Forecast) -> Option<String> {
+    let chosen = forecast
+        .risks()
+        .filter(|(.., risk)| risk.is_configured() && !matches!(risk, Risk::SingleNode | Risk::AgentElects));
+    let mut labels: Vec<&str> = chosen.map(|(at, ..)| status.groups[at].label()).collect();
+    labels.dedup();
+    (!labels.is_empty()).then(|| format!("Automatic failover is not configured for {}.", enumerate(&labels)))
 }
 
 fn unclean_nodes(status: &Status) -> Option<String> {
@@ -146,26 +131,6 @@ fn past_failures(failures: &[FailureView]) -> Option<String> {
         "The {action} of {resource} failed on {node}{}{more}. Fix the cause, then run `hearth clear {resource}`.",
         reason.unwrap_or_default()
     ))
-}
-
-/// Returns what makes a node available as a standby for a group again, if that is known.
-fn standby_remedy(record: &Record, group: &GroupSpec, node: &NodeName) -> Option<String> {
-    if record.overrides.standby.contains_key(node) {
-        return Some(format!("Run `hearth node online {node}` to bring it back."));
-    }
-    // A node that has rejoined with a failed disk cannot report that.
-    if record.is_admitted(node) && record.nodes.get(node).is_some_and(|known| !known.probed) {
-        return Some(format!("If this lasts, run `hearth status` on {node}: its state disk may be full or failing."));
-    }
-    let failed = |action| group.resources.iter().find(|it| record.failure_count(&it.id, node, action) > 0);
-    if let Some(resource) = failed(OpAction::Start).or_else(|| failed(OpAction::Monitor)) {
-        return Some(format!("Fix the cause, then run `hearth clear {}`.", resource.id));
-    }
-    let unable = |known: &NodeRecord| group.resources.iter().find(|it| known.unservable.contains(&it.id));
-    Some(match record.nodes.get(node).and_then(unable)?.address() {
-        None => "Install it there.".to_owned(),
-        Some(_) => format!("Check the cable and the switch port of {node}."),
-    })
 }
 
 /// Returns sentences about links that are down while both of their nodes are online.

@@ -2,9 +2,9 @@
 
 use crate::admin::maintenance::maintenance_notice;
 use crate::cluster::Cluster;
-use crate::report::health::clone_role;
 use crate::report::view::View;
 use hearth_control::{GroupHealth, GroupView, Status};
+use hearth_forecast::Forecast;
 use hearth_scheduler::Plan;
 use hearth_types::Timestamp;
 use std::time::Duration;
@@ -76,12 +76,12 @@ fn local_service(status: &Status) -> String {
 
 impl View<'_> {
     /// Builds the headline from the most serious problem.
-    pub(super) fn summary(&self, now: Timestamp, status: &Status, plan: &Plan) -> Headline {
+    pub(super) fn summary(&self, now: Timestamp, status: &Status, plan: &Plan, forecast: &Forecast) -> Headline {
         let mut headline = self.local_problem(now, status).unwrap_or_else(|| {
             let outage = self.outage(now, status, plan);
             match (outage, self.cannot_decide()) {
                 (Some(outage), None) => outage,
-                (None, None) => self.risk(now, status, plan).and(self.stopped_on_purpose(status)),
+                (None, None) => self.risk(now, status, forecast).and(self.stopped_on_purpose(status)),
                 (outage, Some((health, problem))) => {
                     let service = outage.unwrap_or_else(|| Headline::new(health, self.running(status) + "."));
                     let health = if service.health == "failed" { "failed" } else { health };
@@ -171,7 +171,7 @@ impl View<'_> {
         let mut names: Vec<&str> = Vec::new();
         for (group, view) in record.model.groups.iter().zip(&status.groups) {
             if view.health == Some(GroupHealth::Disabled) {
-                let clone = clone_role(group).filter(|(clone, is_role)| !is_role || names.last() == Some(clone));
+                let clone = group.clone_role().filter(|(clone, is_role)| !is_role || names.last() == Some(clone));
                 names.push(clone.map_or(view.label(), |(clone, _)| clone));
             } else {
                 names.extend(

@@ -2,7 +2,6 @@
 //! changed.
 
 use crate::cluster::Cluster;
-use crate::requests::names::label;
 use crate::requests::overrides::override_outcome;
 use crate::requests::{Goal, Pending, is_applied};
 use hearth_cib::{Failure, Record, RequestId, ResourceState};
@@ -87,7 +86,7 @@ impl Outcomes {
             let node = placement.node.as_ref().filter(|node| !goal.is_met_by(node, spec))?;
             let mut targets = placement.alternatives.iter().filter(|it| goal.is_met_by(&it.node, spec));
             let obstacles: Vec<String> = targets.clone().map(|it| format!("{} {}", it.node, it.against)).collect();
-            let group = label(cluster, group);
+            let group = cluster.config().label(group);
             (!targets.any(|it| it.could_run)).then(|| Reply::Failed {
                 reason: format!("{group} was not moved and stays on {node}: {}", obstacles.join("; ")),
                 help: Some(format!("it will move when a node can run it; `hearth clear {group}` cancels the move")),
@@ -150,21 +149,22 @@ pub(crate) fn outcome(
         return is_new.then(|| override_outcome(cluster, record, change, &order.groups, took_ms, alive))?;
     }
     if !order.wait {
-        let names: Vec<&str> = order.groups.iter().map(|group| label(cluster, group)).collect();
+        let names: Vec<&str> = order.groups.iter().map(|group| cluster.config().label(group)).collect();
         let text = format!("In progress: {}.", names.join(", "));
         return Some(Reply::Done { text, took_ms, notes: Vec::new() });
     }
     let Pending { groups, request, goal, outcomes, .. } = order;
     outcomes.follow(record, groups, |group| group_state(record, group, request, goal));
     if let Some((group, reason)) = outcomes.given_up() {
-        let group = label(cluster, group);
+        let group = cluster.config().label(group);
         let text = format!("{group} was not moved: {reason}");
         return Some(Reply::Failed { reason: text, help: Some(format!("see `hearth why {group}`")) });
     }
     if !outcomes.moving.is_empty() && outcomes.is_stall_check_due(record, now) {
         return outcomes.stalled(cluster, record, goal, &alive());
     }
-    let text = format!("{}.", where_they_run(outcomes.all_met()?.map(|(group, node)| (label(cluster, group), node))));
+    let text =
+        format!("{}.", where_they_run(outcomes.all_met()?.map(|(group, node)| (cluster.config().label(group), node))));
     Some(Reply::Done { text, took_ms, notes: Vec::new() })
 }
 

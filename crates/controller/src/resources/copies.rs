@@ -13,13 +13,14 @@ use crate::agreement::message::{Known, Notice, PeerMessage, applied_position};
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::resources::Resources;
-use crate::resources::merged::{can_merge, merged_words};
+use crate::resources::merged::{can_merge, list, merged_words};
+use crate::resources::notify_variables::{Transition, implied_stops, instances, operation};
 use crate::{Output, Severity};
-use hearth_cib::{ATTRIBUTES_FROM, Record, ResourceState};
+use hearth_cib::{ATTRIBUTES_FROM, Record};
 use hearth_executor::LocalState;
 use hearth_types::{
     Incarnation, NodeName, OpAction, OpId, OpOptions, OpOutcome, OpRequest, OpResult, OpTimeouts, ResourceId,
-    ResourceSpec, Timestamp, copy_name, plain_name, promoted_name,
+    ResourceSpec, Timestamp, copy_name, plain_name,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -108,39 +109,6 @@ impl Notices {
     }
 }
 
-/// What an operation on a copy, or on the right to be promoted, is called.
-fn operation(resource: &ResourceId, action: OpAction) -> &'static str {
-    match (plain_name(resource.as_str()).1, action) {
-        (true, OpAction::Start) => "promote",
-        (true, _) => "demote",
-        (false, OpAction::Start) => "start",
-        (false, _) => "stop",
-    }
-}
-
-/// The copies of a resource by the record: each node that may run one, whether it does, and whether that is promoted.
-fn copies<'a>(cluster: &Cluster, record: &'a Record, of: &str) -> Vec<(&'a NodeName, bool, bool)> {
-    let runs = |id: &ResourceId, node: &NodeName| {
-        let state = record.states.get(&(id.clone(), node.clone()));
-        let is_there = *node == *cluster.local() || cluster.members().is_alive(node);
-        is_there
-            && record.flag(id, node).is_some()
-            && matches!(
-                state,
-                Some(ResourceState::Started | ResourceState::Stale | ResourceState::Failed | ResourceState::Blocked)
-            )
-    };
-    let right = |number| ResourceId::from(promoted_name(of, number));
-    let rights = (0..).map(right).take_while(|id| record.model.resource(id).is_some());
-    let rights: Vec<ResourceId> = rights.collect();
-    let of_node = |node: &'a NodeName| {
-        let copy = ResourceId::from(copy_name(of, node.as_str()));
-        record.model.resource(&copy)?;
-        Some((node, runs(&copy, node), rights.iter().any(|right| runs(right, node))))
-    };
-    record.node_order.iter().filter_map(of_node).collect()
-}
-
 impl Resources {
     /// All copies are to hear of an operation; the executor waits until they have heard of what is not done yet.
     pub(crate) fn tell_copies(
@@ -165,56 +133,48 @@ impl Resources {
         notices.asked.push(Asked { notice, waits, missing: None, said_at: now, since: now, answers: (None, now) });
     }
 
-    /// What the agent of a copy is told of all of them, by the state before that operation.
+    /// Returns the notification variables for an operation on this node.
     fn words(&self, cluster: &Cluster, resource: &ResourceId, action: OpAction) -> Vec<String> {
         let Some(record) = cluster.ledger().record() else { return Vec::new() };
-        let (of, own, operation) = (plain_name(resource.as_str()).0, cluster.local(), operation(resource, action));
-        let copies = copies(cluster, record, of);
-        let ran = |node: &NodeName, runs: bool| if node == own { operation != "start" } else { runs };
-        let demoted = self.notices.demoted.get(of).filter(|_| operation == "promote");
-        let demoted = demoted.filter(|node| copies.iter().any(|(name, is_there, _)| name == node && *is_there));
-        let was_promoted = |node: &NodeName, is: bool| match operation {
-            "promote" if node == own => demoted == Some(own),
-            "demote" if node == own => true,
-            _ => is || demoted == Some(node),
+        let (of, local) = (plain_name(resource.as_str()).0, cluster.local());
+        let instance = ResourceId::from(copy_name(of, local.as_str()));
+        let transition = Transition {
+            node: local,
+            operation: operation(resource, action),
+            is_wanted: cluster.shutdown().is_none() && record.wants(&instance, local).is_some(),
+            has_failed: self.executor.local_state(&instance) == LocalState::Failed,
+            keeps_role: record.wants(resource, local).is_some() && !self.executor.has_failed_start(resource),
+            demoted: self.notices.demoted.get(of),
         };
-        // What is only stopped to be started again; of what is promoted: what has failed, by which some databases know that
-        // they are to repair themselves.
-        let copy = ResourceId::from(copy_name(of, own.as_str()));
-        let failed = self.executor.local_state(&copy) == LocalState::Failed;
-        let again =
-            cluster.shutdown().is_none() && record.wants(&copy, own).is_some() && (operation == "stop" || failed);
-        let does = |node: &NodeName, what: &str| {
-            let begins = again && matches!((operation, what), ("stop", "start") | ("demote", "promote"));
-            (node == own && (operation == what || begins)) || (what == "demote" && demoted == Some(node))
-        };
-        let mut words = Vec::new();
-        let mut say = |name: &str, belongs: &dyn Fn(&NodeName, bool, bool) -> bool| {
-            let all = copies.iter().enumerate();
-            let of_it = all.filter(|(_, (node, is_there, promoted))| {
-                let is_there = ran(node, *is_there);
-                belongs(node, is_there, is_there && was_promoted(node, *promoted))
-            });
-            let (ids, nodes): (Vec<String>, Vec<String>) =
-                of_it.map(|(number, (node, ..))| (format!("{of}:{number}"), node.to_string())).unzip();
-            for (kind, all) in [("resource", ids), ("uname", nodes)] {
-                // Agents ask whether it is a blank.
-                let all = if all.is_empty() { " ".to_owned() } else { all.join(" ") };
-                words.push(format!("CRM_meta_notify_{name}_{kind}={all}"));
-            }
-        };
-        for what in ["start", "stop", "promote", "demote"] {
-            say(what, &|node, _, _| does(node, what));
+        transition.variables(of, &instances(cluster, record, of))
+    }
+
+    /// Notifies the local instances of the stops that fencing implies, which no agent has performed. `record` is the cluster state
+    /// that the executor is about to receive.
+    pub(crate) fn notify_implied_stops(&mut self, cluster: &Cluster, record: &Record, now: Timestamp) {
+        let Some(previous) = self.executor.cluster_state() else { return };
+        for (node, of) in implied_stops(previous, record).filter(|(node, _)| *node != cluster.local()) {
+            let transition = Transition {
+                node,
+                operation: "stop",
+                is_wanted: false,
+                has_failed: false,
+                keeps_role: false,
+                demoted: None,
+            };
+            self.notices.number += 1;
+            let notice = Notice {
+                run: cluster.incarnation(),
+                number: self.notices.number,
+                of: of.to_owned(),
+                operation: transition.operation.to_owned(),
+                node: node.clone(),
+                is_done: true,
+                words: transition.variables(of, &instances(cluster, record, of)),
+                known: None,
+            };
+            self.notices.take_notice(now, cluster.local(), notice);
         }
-        for name in ["master", "promoted"] {
-            say(name, &|_, _, promoted| promoted);
-        }
-        for name in ["slave", "unpromoted"] {
-            say(name, &|_, is_there, promoted| is_there && !promoted);
-        }
-        say("active", &|_, is_there, _| is_there);
-        say("inactive", &|_, is_there, _| !is_there);
-        words
     }
 
     /// An operation as its agent is to be told of it.
@@ -314,9 +274,9 @@ impl Resources {
             asked.notice.known = applied_position(cluster);
         }
         let mut missing = asked.missing.take().unwrap_or_else(|| {
-            let copies = cluster.ledger().record().map(|record| copies(cluster, record, &asked.notice.of));
-            let runs = copies.into_iter().flatten().filter(|(node, runs, _)| *runs || **node == *cluster.local());
-            runs.filter_map(|(node, ..)| Some((node.clone(), run_of(node)?))).collect()
+            let copies = cluster.ledger().record().map(|record| instances(cluster, record, &asked.notice.of));
+            let active = copies.into_iter().flatten().filter(|it| it.is_active || it.node == cluster.local());
+            active.filter_map(|it| Some((it.node.clone(), run_of(it.node)?))).collect()
         });
         missing.retain(|node, run| run_of(node) == Some(*run) && now < asked.since + LONGEST);
         if is_new || asked.said_at + REPEAT <= now {
@@ -341,11 +301,7 @@ impl Resources {
     /// Delivers notifications that can be merged to the local instance, if it is running. Each comes with its sender.
     fn hear(&mut self, cluster: &Cluster, agreement: &mut Agreement, fx: &mut Effects, batch: Vec<(NodeName, Notice)>) {
         let Some((_, notice)) = batch.first().cloned() else { return };
-        match notice.operation.as_str() {
-            "demote" if notice.is_done => drop(self.notices.demoted.insert(notice.of.clone(), notice.node.clone())),
-            "promote" if notice.is_done => drop(self.notices.demoted.remove(&notice.of)),
-            _ => {}
-        }
+        batch.iter().for_each(|(_, notice)| self.notices.track_switchover(notice));
         let id = ResourceId::from(copy_name(&notice.of, cluster.local().as_str()));
         let runs = matches!(self.executor.local_state(&id), LocalState::Started | LocalState::Failed);
         let spec = cluster.ledger().record().and_then(|record| record.spec(&id)).filter(|_| runs);
@@ -406,6 +362,26 @@ impl Resources {
 }
 
 impl Notices {
+    /// Remembers a demotion until the promotion that follows it, unless the demoted instance stops. After a stop the promotion is a
+    /// failover: PAF would otherwise wait for a shutdown checkpoint that never comes, and refuse every promotion.
+    fn track_switchover(&mut self, notice: &Notice) {
+        let will_stop = list(notice, "stop").any(|(_, (_, node))| node == notice.node.as_str());
+        let ends = match notice.operation.as_str() {
+            "demote" if notice.is_done && !will_stop => {
+                self.demoted.insert(notice.of.clone(), notice.node.clone());
+                false
+            }
+            "promote" => notice.is_done,
+            // Another demotion means that the promotion has failed.
+            "demote" => true,
+            "stop" => self.demoted.get(&notice.of) == Some(&notice.node),
+            _ => false,
+        };
+        if ends {
+            self.demoted.remove(&notice.of);
+        }
+    }
+
     fn answer(&mut self, cluster: &Cluster, agreement: &mut Agreement, to: &NodeName, notice: &Notice) {
         let (run, number, known) = (notice.run, notice.number, applied_position(cluster));
         if *to == *cluster.local() {

@@ -16,7 +16,7 @@ pub(super) fn can_merge(one: &Notice, other: &Notice) -> bool {
 }
 
 /// Returns the instances in one list, each with its number and node.
-fn list<'a>(notice: &'a Notice, name: &str) -> impl Iterator<Item = (usize, (&'a str, &'a str))> {
+pub(super) fn list<'a>(notice: &'a Notice, name: &str) -> impl Iterator<Item = (usize, (&'a str, &'a str))> {
     let values = |kind: &str| {
         let prefix = format!("{PREFIX}{name}_{kind}=");
         notice.words.iter().find_map(|word| word.strip_prefix(&prefix)).unwrap_or_default().split_whitespace()

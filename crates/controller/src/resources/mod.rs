@@ -3,11 +3,13 @@
 mod addresses;
 pub(crate) mod addressing;
 pub(crate) mod adoption;
+pub(crate) mod blocked;
 pub(crate) mod copies;
 pub(crate) mod hooks;
 mod merged;
 pub(crate) mod node_attributes;
 mod node_checks;
+mod notify_variables;
 mod progress;
 
 use crate::Severity;
@@ -75,6 +77,9 @@ pub(crate) struct Resources {
     /// The virtual IPs whose provider has not assigned them in time to their owner, which is another node.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     overdue_addresses: BTreeSet<ResourceId>,
+    /// Since when the start of each resource has been held up by a lasting cause.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    blocked_since: BTreeMap<ResourceId, Timestamp>,
 }
 
 /// Read access for the other parts.
@@ -174,6 +179,7 @@ impl Resources {
             watched_members: BTreeSet::new(),
             address_attributes: BTreeMap::new(),
             overdue_addresses: BTreeSet::new(),
+            blocked_since: BTreeMap::new(),
         }
     }
 }

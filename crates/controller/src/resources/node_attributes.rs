@@ -209,7 +209,7 @@ impl Told {
     }
 
     /// Sets or removes an attribute of this node that lasts until it leaves.
-    pub(super) fn set_local(&mut self, cluster: &Cluster, now: Timestamp, name: &str, value: Option<String>) {
+    pub(crate) fn set_local(&mut self, cluster: &Cluster, now: Timestamp, name: &str, value: Option<String>) {
         let of = Holder::Run(cluster.local().clone());
         let waits = self.waiting.iter().any(|it| it.change.of == of && it.change.name == name);
         if waits || cluster.record().is_some_and(|record| record.attributes.get(&of, name) != value.as_deref()) {

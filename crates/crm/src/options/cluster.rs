@@ -2,7 +2,7 @@
 
 use super::Context::{Colocation, Fence, FenceMeta, Location, Node, Order, Property, Rule, Set};
 use super::Values::{Any, Boolean, Is, Number, Time, Words, Zero};
-use super::{DEFAULT, Names, OptionRow, harmless, obeyed, refused};
+use super::{DEFAULT, Names, OptionRow, harmless, ignored, obeyed, refused};
 use crate::read::{boolean, span};
 use hearth_model::HealthStrategy;
 use hearth_model::Score;
@@ -16,6 +16,7 @@ const QUORUM: &str = "with two nodes, the fence device, tiebreaker or `unfenced`
                       with more, nodes without a majority stop their resources";
 const TIMERS: &str = "`deadtime` and `initdead` in ha.cf set the cluster's timers";
 const NO_THROTTLE: &str = "Hearth does not throttle actions by this limit";
+const LIMITS: Names = &["batch-limit", "migration-limit", "node-action-limit"];
 const HEALTH_STRATEGY: Names = &["node-health-strategy"];
 const TAKE_TURNS: &str = "two nodes that could fence each other take turns";
 
@@ -54,8 +55,14 @@ pub(super) static PROPERTIES: &[OptionRow] = &[
         .strict(),
     harmless(Property, FENCING_ENABLED, Is(false), "ha.cf decides whether a lost node's resources may fail over")
         .property(|model, _| model.properties.fencing = Some(false)),
-    harmless(Property, &["no-quorum-policy"], Words(&["stop", "ignore", "freeze", "demote"]), QUORUM),
-    harmless(
+    harmless(Property, &["no-quorum-policy"], Words(&["stop", "ignore"]), QUORUM),
+    ignored(
+        Property,
+        &["no-quorum-policy"],
+        Words(&["freeze", "demote"]),
+        "nodes without quorum stop all their resources",
+    ),
+    ignored(
         Property,
         &["no-quorum-policy"],
         Words(&["fence", "suicide"]),
@@ -67,15 +74,28 @@ pub(super) static PROPERTIES: &[OptionRow] = &[
     harmless(Property, &["fence-reaction", "fencing-reaction"], Any, "a fenced node stops its resources and rejoins"),
     harmless(Property, &["startup-fencing"], Boolean, "`initdead` and `wait_for_all` in ha.cf control the first start"),
     harmless(Property, &["concurrent-fencing"], Boolean, "Hearth schedules fencing by itself"),
-    harmless(Property, &["priority-fencing-delay"], Any, TAKE_TURNS),
+    harmless(Property, &["priority-fencing-delay"], Zero, DEFAULT),
+    ignored(
+        Property,
+        &["priority-fencing-delay"],
+        Any,
+        "two nodes that could fence each other take turns, whatever they run",
+    ),
     harmless(Property, &["fence-remote-without-quorum"], Boolean, "Hearth has no remote nodes"),
-    harmless(
+    harmless(Property, &["start-failure-is-fatal"], Is(true), DEFAULT),
+    ignored(
         Property,
         &["start-failure-is-fatal"],
-        Boolean,
+        Is(false),
         "a failed start always bans the node until `failure-timeout` or `hearth clear`",
     ),
-    harmless(Property, &["enable-startup-probes"], Boolean, "a node always probes its resources when it joins"),
+    harmless(Property, &["enable-startup-probes"], Is(true), DEFAULT),
+    ignored(
+        Property,
+        &["enable-startup-probes"],
+        Is(false),
+        "a node probes when it joins, except with `resource-discovery`",
+    ),
     harmless(Property, STOP_REMOVED, Is(true), DEFAULT),
     refused(Property, STOP_REMOVED, Is(false), "remove it: Hearth stops a resource that is deleted from the file"),
     harmless(Property, &["stop-orphan-actions", "cancel-removed-actions"], Boolean, "a deleted monitor always ends"),
@@ -109,9 +129,13 @@ pub(super) static PROPERTIES: &[OptionRow] = &[
         .property(|model, value| model.properties.health.yellow = Score::parse(value)),
     obeyed(Property, &["node-health-red"], Number, "the score of red; -INFINITY by default")
         .property(|model, value| model.properties.health.red = Score::parse(value)),
-    harmless(Property, &["batch-limit"], Any, NO_THROTTLE),
-    harmless(Property, &["migration-limit"], Any, NO_THROTTLE),
-    harmless(Property, &["node-action-limit"], Any, NO_THROTTLE),
+    harmless(Property, LIMITS, Words(&["0", "-1"]), NO_THROTTLE),
+    ignored(
+        Property,
+        LIMITS,
+        Any,
+        "independent actions run at the same time; an order with `kind=Serialize` separates them",
+    ),
     harmless(Property, &["load-threshold"], Any, NO_THROTTLE),
     harmless(Property, &["dc-deadtime"], Any, TIMERS),
     harmless(Property, &["election-timeout"], Any, TIMERS),
@@ -152,7 +176,7 @@ pub(super) static NODES: &[OptionRow] = &[
     refused(Node, &["terminate", "shutdown"], Any, "remove it: the file cannot fence or shut down a node"),
     harmless(Node, &["resource-discovery-enabled"], Any, "it only applies to remote nodes"),
     obeyed(Node, &["#health*"], Any, "`red`, `yellow`, `green` or a score, for `node-health-strategy`"),
-    harmless(Node, &["master-*"], Any, "only promotion scores that agents set at run time count"),
+    ignored(Node, &["master-*"], Any, "only promotion scores that agents set at run time count"),
     harmless(Node, &["fail-count-*", "last-failure-*", "probe_complete"], Any, "Hearth keeps its own status"),
 ];
 
@@ -161,8 +185,19 @@ const BY_ATTRIBUTE: &str = "write one location constraint for each value of the 
 pub(super) static CONSTRAINTS: &[OptionRow] = &[
     obeyed(Location, &["role"], Words(&["Promoted", "Master"]), "the score applies to the promoted role").strict(),
     obeyed(Location, &["role"], Words(&["Started", "Unpromoted", "Slave"]), "the score applies to every instance"),
-    obeyed(Location, &["resource-discovery"], Words(&["exclusive"]), "only nodes with such a location are eligible"),
-    harmless(Location, &["resource-discovery"], Words(&["always", "never"]), "every node probes the resource"),
+    obeyed(
+        Location,
+        &["resource-discovery"],
+        Words(&["exclusive"]),
+        "only nodes with such a location probe and run the resource",
+    ),
+    obeyed(
+        Location,
+        &["resource-discovery"],
+        Words(&["never"]),
+        "the nodes of this location do not probe the resource",
+    ),
+    harmless(Location, &["resource-discovery"], Words(&["always"]), "this is the default"),
     harmless(Colocation, &["node-attribute"], Words(&["#uname"]), DEFAULT),
     refused(Colocation, &["node-attribute"], Any, BY_ATTRIBUTE),
     harmless(Colocation, &["influence"], Is(true), DEFAULT),

@@ -1,4 +1,4 @@
-//! The option table: every option of Pacemaker 2.1 and 3, and whether Hearth obeys it, ignores it with a note, or refuses it.
+//! The option table: every option of Pacemaker 2.1 and 3, and whether Hearth obeys it, ignores it with a note or a warning, or refuses it.
 //!
 //! The readers have no other list of option names, and the reference in docs/crm-options.md is generated from this table.
 
@@ -153,6 +153,11 @@ pub enum Support {
         /// What Hearth does in any case.
         note: &'static str,
     },
+    /// The option changes nothing, so the cluster behaves differently than under Pacemaker. This causes a warning.
+    Ignored {
+        /// What Hearth does instead.
+        note: &'static str,
+    },
     /// Ignoring the option could do what the operator has forbidden.
     Refused {
         /// What to do instead.
@@ -223,6 +228,10 @@ const fn obeyed(context: Context, names: Names, values: Values, effect: &'static
 
 const fn harmless(context: Context, names: Names, values: Values, note: &'static str) -> OptionRow {
     row(context, names, values, Support::Harmless { note })
+}
+
+const fn ignored(context: Context, names: Names, values: Values, note: &'static str) -> OptionRow {
+    row(context, names, values, Support::Ignored { note })
 }
 
 const fn refused(context: Context, names: Names, values: Values, remedy: &'static str) -> OptionRow {

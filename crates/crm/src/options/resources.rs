@@ -2,8 +2,9 @@
 
 use super::Context::{Action, Clone, Group, Operation, OperationDefaults, Resource};
 use super::Values::{Any, Boolean, Count, Is, Number, Time, Words, Zero};
-use super::{DEFAULT, OptionRow, harmless, obeyed, refused};
+use super::{DEFAULT, OptionRow, harmless, ignored, obeyed, refused};
 use crate::read::{boolean, span};
+use alloc::format;
 use hearth_model::Score;
 use hearth_model::{MultipleActive, OnFail, Role, Target};
 
@@ -48,6 +49,31 @@ pub(super) static META: &[OptionRow] = &[
     obeyed(Resource, &["stateless"], Boolean, "the service fails over without fencing (a Hearth extension)")
         .meta(|meta, value| meta.stateless = boolean(value))
         .strict(),
+    obeyed(
+        Resource,
+        &["hearth-needs*"],
+        Any,
+        "the group runs only where this check passes, as with `needs::` (a Hearth extension)",
+    )
+    .meta(|meta, value| meta.extensions.push(format!("needs::{value}"))),
+    obeyed(
+        Resource,
+        &["hearth-prefers*"],
+        Any,
+        "the group prefers nodes where this check passes, as with `prefers::` (a Hearth extension)",
+    )
+    .meta(|meta, value| meta.extensions.push(format!("prefers::{value}"))),
+    obeyed(Resource, &["hearth-notify*"], Any, "a hook of the group, as with `notify::` (a Hearth extension)")
+        .meta(|meta, value| meta.extensions.push(format!("notify::{value}"))),
+    obeyed(
+        Resource,
+        &["hearth-assigned*"],
+        Any,
+        "the provider of the primitive's address, as with `assigned::` (a Hearth extension)",
+    )
+    .meta(|meta, value| meta.extensions.push(format!("assigned::{value}"))),
+    obeyed(Resource, &["hearth-probe*"], Any, "a probe port of the group, as with `probe::` (a Hearth extension)")
+        .meta(|meta, value| meta.extensions.push(format!("probe::{value}"))),
     obeyed(Resource, &["multiple-active"], Words(&["stop_unexpected"]), "stops the extra instances (the default)")
         .meta(|meta, _| meta.multiple_active = Some(MultipleActive::StopUnexpected))
         .strict(),
@@ -65,8 +91,14 @@ pub(super) static META: &[OptionRow] = &[
     harmless(
         Resource,
         &["requires"],
-        Words(&["fencing", "quorum", "nothing"]),
+        Words(&["fencing"]),
         "ha.cf sets the quorum and fencing policy for all resources",
+    ),
+    ignored(
+        Resource,
+        &["requires"],
+        Words(&["quorum", "nothing"]),
+        "every resource needs quorum, and only one with `stateless=true` fails over without waiting for fencing",
     ),
     harmless(Resource, &["requires", "provides"], Words(&["unfencing"]), UNFENCING),
     harmless(Resource, &["critical"], Is(true), DEFAULT),
@@ -145,7 +177,7 @@ pub(super) static OPERATIONS: &[OptionRow] = &[
     obeyed(Operation, &["role"], Words(&["Unpromoted", "Slave"]), "the same as `Started`")
         .operation(|operation, _| operation.role = Some(Role::Unpromoted)),
     // Without an action the reader drops the operation, which would otherwise monitor the running resource.
-    harmless(Operation, &["role"], Words(&["Stopped"]), "stopped resources are probed, but not monitored periodically")
+    ignored(Operation, &["role"], Words(&["Stopped"]), "stopped resources are probed, but not monitored periodically")
         .operation(|operation, _| operation.action.clear()),
     obeyed(
         Operation,

@@ -27,6 +27,7 @@ fn option(word: &Name) -> Option<Setting<'_>> {
 struct LocationOptions {
     role: Option<Role>,
     exclusive: bool,
+    never_probes: bool,
 }
 
 impl LocationOptions {
@@ -36,6 +37,7 @@ impl LocationOptions {
             if option.name != "id" && option.is_obeyed(Context::Location, &mut draft.report) {
                 match option.name.eq_ignore_ascii_case("role") {
                     true => self.role = role(option.value),
+                    false if option.value.eq_ignore_ascii_case("never") => self.never_probes = true,
                     false => self.exclusive = true,
                 }
             }
@@ -127,7 +129,8 @@ pub(super) fn location(draft: &mut Draft<'_>, at: &Name, rest: &[Name]) {
         let title = format!("`{}` was left over from a move", id.text);
         draft.report.note("left-over", &id.at, title, "remove it, unless the resource should stay there permanently");
     }
-    let location = Location { id: id.clone(), of, role: options.role, wishes, exclusive: options.exclusive };
+    let LocationOptions { role, exclusive, never_probes } = options;
+    let location = Location { id: id.clone(), of, role, wishes, exclusive, never_probes };
     draft.constraint(id, Constraint::Location(location), pattern);
 }
 

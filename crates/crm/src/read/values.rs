@@ -93,8 +93,18 @@ impl Setting<'_> {
         };
         match row.support {
             Support::Obeyed { .. } => {}
-            Support::Harmless { note } => {
-                report.no_effect((row.names[0], note), &self.at, format!("`{}` has no effect: {note}", option()));
+            Support::Harmless { note } | Support::Ignored { note } => {
+                let level = if row.support == (Support::Harmless { note }) {
+                    crate::Level::Note
+                } else {
+                    crate::Level::Warning
+                };
+                report.no_effect(
+                    level,
+                    (row.names[0], note),
+                    &self.at,
+                    format!("`{}` has no effect: {note}", option()),
+                );
             }
             Support::Refused { remedy } => {
                 report.unsupported(UNSUPPORTED_OPTION, &self.at, format!("`{}` is not supported", option()), remedy);

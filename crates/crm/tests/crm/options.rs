@@ -8,6 +8,7 @@ const HEADING: &str = "# crm options\n";
 const INTRODUCTION: &str = "
 * An **obeyed** option takes effect.
 * A **harmless** option has no effect, and `hearth check` prints a note.
+* An **ignored** option has no effect although it would have one in Pacemaker, and `hearth check` prints a warning.
 * A **refused** option is named with a remedy. hearthd warns and starts without it, but `hearth configure` and
   `hearth reload` accept no change of the file until it is removed. A refused option of a fence device is an error.
 
@@ -59,6 +60,7 @@ fn reference() -> String {
             let support = match row.support {
                 Support::Obeyed { effect } => format!("obeyed: {effect}"),
                 Support::Harmless { note } => format!("harmless: {note}"),
+                Support::Ignored { note } => format!("ignored: {note}"),
                 Support::Refused { remedy } => format!("refused: {remedy}"),
             };
             writeln!(text, "| {} | {value} | {support} |", code(row.names)).unwrap();

@@ -64,6 +64,7 @@ fn place(input: &Input) -> usize {
         Input::Address(_) => 45,
         Input::DiskHung(_) => 46,
         Input::WatchMembers(_) => 47,
+        Input::Condition { .. } => 48,
     }
 }
 
@@ -185,7 +186,7 @@ fn kinds(text: String, number: u64, bytes: Vec<u8>, flag: bool) -> Vec<Input> {
 }
 
 /// The inputs of `hearth apply`, checks and hooks, which follow those of [`kinds`].
-fn apply_kinds(reason: String, number: u64, payload: Vec<u8>) -> [Input; 8] {
+fn apply_kinds(reason: String, number: u64, payload: Vec<u8>) -> [Input; 9] {
     let config = hearth_config::Config { keys: Default::default(), ..crate::pair::config("a", "200ms") };
     [
         Input::Installed { config: Box::new(config), precedence: hearth_controller::Precedence::Over(number) },
@@ -199,6 +200,11 @@ fn apply_kinds(reason: String, number: u64, payload: Vec<u8>) -> [Input; 8] {
         Input::HookFailed { program: "/x".into(), text: reason },
         Input::DiskHung(number.is_multiple_of(2)),
         Input::WatchMembers(["web".into()].into()),
+        Input::Condition {
+            condition: hearth_controller::Condition::GroupDown("web".into()),
+            holds: true,
+            text: "down".into(),
+        },
     ]
 }
 

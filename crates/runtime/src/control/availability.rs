@@ -10,6 +10,7 @@ mod failover;
 mod shared;
 
 use super::Askers;
+use super::conditions::Conditions;
 use crate::messages::Post;
 use crate::{clock, vault};
 use cause::{Diagnosis, Evidence, FailureCounts};
@@ -26,8 +27,8 @@ const FILE: &str = "served";
 const REST: Duration = Duration::from_secs(60);
 /// Shortest time between two looks: where hundreds of groups move, each event is no reason for one.
 const PAUSE: Duration = Duration::from_millis(50);
-/// The time between two evaluations while a group is unreachable. Only its owner has an event when that ends.
-const UNREACHABLE_EVERY: Duration = Duration::from_secs(1);
+/// The time between two evaluations while an alert is pending or a group is unreachable. Only its owner has an event when that ends.
+const POLL_EVERY: Duration = Duration::from_secs(1);
 const DAY: u64 = 86_400_000;
 /// Older outages are forgotten.
 const KEPT: u64 = 366 * DAY;
@@ -76,10 +77,10 @@ impl Askers {
     pub(crate) async fn watch_availability(self, post: Post, folder: PathBuf, run: PathBuf) {
         *self.served.lock().unwrap_or_else(PoisonError::into_inner) = Availability::open(&folder);
         self.state_disk.directories.get_or_init(|| [folder.clone(), run]);
-        let mut is_unreachable = false;
+        let (mut is_polling, mut conditions) = (false, Conditions::default());
         loop {
-            let limit = if is_unreachable { UNREACHABLE_EVERY } else { REST };
-            let is_due = tokio::time::timeout(limit, self.happened.notified()).await.is_err() && !is_unreachable;
+            let limit = if is_polling { POLL_EVERY } else { REST };
+            let is_due = tokio::time::timeout(limit, self.happened.notified()).await.is_err() && !is_polling;
             if is_due {
                 self.state_disk.measure().await;
             }
@@ -89,7 +90,8 @@ impl Askers {
             self.forget(token);
             let Ok(Some((reply, _))) = told else { continue };
             let Reply::Status { status } = *reply else { continue };
-            is_unreachable = has_unreachable_group(&status);
+            conditions.observe(&status, clock::now()).into_iter().for_each(|alert| post.input(alert));
+            is_polling = has_unreachable_group(&status) || conditions.is_pending();
             if is_member(&status) {
                 let (text, told) = {
                     let mut served = self.served.lock().unwrap_or_else(PoisonError::into_inner);
@@ -115,10 +117,14 @@ impl Askers {
     }
 }
 
-/// Returns true if a group counts as starting although all of its members run: it waits for its provider or its probe port.
+/// Returns true if a group counts as starting or blocked although all of its members run: it waits for its provider or its probe port.
 fn has_unreachable_group(status: &Status) -> bool {
-    let mut starting: BTreeSet<&str> =
-        status.groups.iter().filter(|group| group.state == "starting").map(|group| group.id.as_str()).collect();
+    let mut starting: BTreeSet<&str> = status
+        .groups
+        .iter()
+        .filter(|group| matches!(&*group.state, "starting" | "blocked"))
+        .map(|group| group.id.as_str())
+        .collect();
     for member in status.resources.iter().filter(|member| member.state != "started" && !member.disabled) {
         starting.remove(member.group.as_str());
     }
@@ -272,7 +278,12 @@ impl Availability {
                 _ => None,
             };
             let diagnose = || evidence.diagnose(group, old_node.clone());
+            // A group that had to be started after this node joined was down until then, unless the cluster was only moving it.
+            let is_planned = status.internal.stop_reasons.contains_key(&group.id);
+            let was_down = old.is_none() && is_back && status.internal.assigned_since_join.contains(&group.id);
             let span = match (old, place) {
+                (None, Place::On(_)) if was_down && !is_planned => Some((before, Some(now_ms))),
+                (None, Place::Nowhere) if is_planned && !is_down => Some((now_ms, None)),
                 (Some(old), new) if old == new => None,
                 (None, Place::On(_)) if is_down => Some((before, Some(before))),
                 (None, Place::On(_)) => None,
@@ -284,7 +295,7 @@ impl Availability {
                 (Some(Place::Nowhere), _) => Some((now_ms, Some(now_ms))),
             };
             if let Some((from_ms, to_ms)) = span {
-                served.is_untold |= is_missed;
+                served.is_untold |= is_missed || is_back;
                 served.note(from_ms, to_ms, diagnose);
                 served.forget(now_ms);
             }

@@ -26,10 +26,10 @@ pub(crate) struct Facts {
     pub(crate) now: Vec<Running>,
     /// Primitive and node: closed by its failures.
     pub(crate) closed: BTreeSet<(usize, usize)>,
-    /// Unit and node: what somebody asked for.
-    pub(crate) asked: BTreeMap<(usize, usize), i32>,
-    /// The same of the promoted role, where that is possible at all.
-    pub(crate) asked_promoted: BTreeMap<(usize, usize), i32>,
+    /// The units and nodes that the eligibility rule has closed.
+    pub(crate) demoted: BTreeSet<(usize, usize)>,
+    /// By unit and node: the rank for a promotion, which outweighs the scores, and whether an operator has requested it.
+    pub(crate) promotion_ranks: BTreeMap<(usize, usize), (usize, bool)>,
     /// The clones whose promotion scores choose only the roles, and not the nodes of the instances.
     pub(crate) roles_only: Vec<usize>,
 }
@@ -244,8 +244,8 @@ impl<'a> Placing<'a> {
         let is_first = found.group.is_none_or(|group| cluster.items[group].parts.start == item);
         if is_first {
             cluster.health_scores(found.unit, health).for_each(|(node, score)| row[node] = add(row[node], score));
-            let asked = facts.asked.range((found.unit, 0)..(found.unit + 1, 0));
-            asked.for_each(|((_, node), score)| row[*node] = add(row[*node], *score));
+            let demoted = facts.demoted.range((found.unit, 0)..(found.unit + 1, 0));
+            demoted.for_each(|(_, node)| row[*node] = -INFINITY);
         }
         if found.kind == Kind::Primitive {
             stick(cluster, facts, found.members.start, row);

@@ -1,6 +1,5 @@
 //! Real nodes as they are now, and where everything should be: what a daemon places by.
 
-use crate::score::arithmetic::add;
 use crate::score::cluster::{Cluster, Needs};
 use crate::score::converge::{Arrangement, Position, converge};
 use crate::score::orders;
@@ -12,9 +11,6 @@ use alloc::vec;
 use alloc::vec::Vec;
 use hearth_model::Score;
 use hearth_model::{Model, Unit};
-
-/// What somebody asked for counts more than any score that people write, and less than what must be.
-const ASKED: i64 = 900_000;
 
 /// A cluster whose nodes can run nothing yet. Nodes are named by their place in the list.
 pub struct Present<'a> {
@@ -72,9 +68,9 @@ impl<'a> Present<'a> {
         let cluster = Cluster::new(model, nodes);
         let (up, now) = (vec![false; cluster.nodes.len()], vec![Running::new(); cluster.stopped.len()]);
         let closed = BTreeSet::new();
-        let (asked, asked_promoted) = (BTreeMap::new(), BTreeMap::new());
+        let (demoted, promotion_ranks) = (BTreeSet::new(), BTreeMap::new());
         let members = model.primitives().enumerate().map(|(at, (_, member))| (&*member.id.text, at)).collect();
-        let facts = Facts { up, now, closed, asked, asked_promoted, roles_only: Vec::new() };
+        let facts = Facts { up, now, closed, demoted, promotion_ranks, roles_only: Vec::new() };
         Present { cluster, facts, members }
     }
 
@@ -84,16 +80,6 @@ impl<'a> Present<'a> {
         if self.cluster.is_set(node, "maintenance") {
             self.keep(node);
         }
-    }
-
-    /// A resource runs there.
-    pub fn runs(&mut self, resource: &str, node: usize, promoted: bool) {
-        let Some(running) = self.members.get(resource).map(|at| &mut self.facts.now[*at]) else { return };
-        match running.iter_mut().find(|(at, _)| *at == node) {
-            Some((_, was)) => *was |= promoted,
-            None => running.push((node, promoted)),
-        }
-        running.sort_unstable();
     }
 
     /// Replaces the nodes on which each unit is running, in the order of the model.
@@ -121,16 +107,6 @@ impl<'a> Present<'a> {
         self.facts.closed.extend(all.map(|(at, _)| (at, node)));
     }
 
-    /// Opens a node for these units, and for what is running there already.
-    pub fn open_for(&mut self, units: &[usize], node: usize) {
-        self.keep(node);
-        if !self.cluster.is_set(node, "maintenance") {
-            let members = units.iter().flat_map(|unit| self.cluster.pieces[*unit].members.clone());
-            members.for_each(|member| _ = self.facts.closed.remove(&(member, node)));
-            self.open(node);
-        }
-    }
-
     /// Treats a resource as if it had `target-role=Stopped`.
     pub fn disable(&mut self, resource: &str) {
         if let Some(at) = self.members.get(resource) {
@@ -143,21 +119,14 @@ impl<'a> Present<'a> {
         self.cluster.stopped[self.cluster.pieces[unit].members.clone()].fill(false);
     }
 
-    /// Something that the file does not say speaks for a unit to be there.
-    pub fn like(&mut self, unit: usize, node: usize, score: Score) {
-        let liked = self.facts.asked.entry((unit, node)).or_default();
-        *liked = add(*liked, score.value());
+    /// Closes a node for a unit because other nodes are in a better tier.
+    pub fn demote(&mut self, unit: usize, node: usize) {
+        self.facts.demoted.insert((unit, node));
     }
 
-    /// Somebody asked for a unit to be there.
-    pub fn ask(&mut self, unit: usize, node: usize) {
-        self.like(unit, node, Score::new(ASKED));
-    }
-
-    /// Somebody asked for it to be promoted there, where a copy can be.
-    pub fn ask_promoted(&mut self, unit: usize, node: usize) {
-        let liked = self.facts.asked_promoted.entry((unit, node)).or_default();
-        *liked = add(*liked, Score::new(ASKED).value());
+    /// Lets the instances on nodes with a lower `rank` be promoted first, whatever their scores.
+    pub fn rank_promotion(&mut self, unit: usize, node: usize, rank: usize, is_requested: bool) {
+        self.facts.promotion_ranks.insert((unit, node), (rank, is_requested));
     }
 
     /// What its agent says of a copy there: how good it would be to promote it.

@@ -6,6 +6,7 @@ use crate::score::place::{Because, Facts, Placing};
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
+use core::fmt;
 use hearth_model::Name;
 use hearth_model::Score;
 
@@ -18,8 +19,8 @@ pub enum Reason {
     Follows(Name),
     /// What those would like who follow it, through this colocation and others.
     Followed(Name),
-    /// Somebody asked for it to be there.
-    Asked,
+    /// Other nodes are in a better tier.
+    Demoted,
     /// It runs there.
     Stickiness,
     /// It failed there too often.
@@ -34,6 +35,34 @@ pub enum Reason {
     Room,
     /// It needs a copy of that one beside it.
     Beside(String),
+}
+
+impl Reason {
+    /// Returns the constraint that the score comes from.
+    pub fn constraint(&self) -> Option<&Name> {
+        match self {
+            Reason::Location(name) | Reason::Follows(name) | Reason::Followed(name) => Some(name),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Reason::Location(name) => write!(f, "location {}", name.text),
+            Reason::Follows(name) => write!(f, "colocation {}", name.text),
+            Reason::Followed(name) => write!(f, "a dependent resource: colocation {}", name.text),
+            Reason::Demoted => f.write_str("another node takes precedence"),
+            Reason::Stickiness => f.write_str("stickiness (it is running there)"),
+            Reason::Failures => f.write_str("a failure or another obstacle on the node"),
+            Reason::Away => f.write_str("the node is offline or in standby"),
+            Reason::NotNamed => f.write_str("no location constraint names the node (symmetric-cluster=false)"),
+            Reason::Health => f.write_str("node health (node-health-strategy)"),
+            Reason::Room => f.write_str("not enough capacity (utilization)"),
+            Reason::Beside(first) => write!(f, "{first} must start first, and is not running there"),
+        }
+    }
 }
 
 /// A part of a score.
@@ -127,8 +156,8 @@ fn own_lines(cluster: &Cluster<'_>, facts: &Facts, unit: usize) -> Vec<Vec<Line>
         if cluster.model.properties.symmetric == Some(false) && lines.is_empty() {
             lines.push(line(-crate::score::arithmetic::INFINITY, Reason::NotNamed));
         }
-        if let Some(score) = facts.asked.get(&(unit, node)) {
-            lines.push(line(*score, Reason::Asked));
+        if facts.demoted.contains(&(unit, node)) {
+            lines.push(Line { score: Score::NEVER, reason: Reason::Demoted });
         }
         let is_here = |member: usize| facts.now[member].iter().any(|(at, _)| *at == node);
         let sticky = piece.members.clone().filter(|member| is_here(*member)).map(|it| cluster.traits[it].sticky.max(0));

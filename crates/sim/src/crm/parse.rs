@@ -33,7 +33,9 @@ impl Layout {
         let names: Vec<&str> = self.names.iter().map(|name| name.as_str()).collect();
         let mut ha_cf = format!("node {}\nbcast eth0\n", names.join(" "));
         for (kind, interval) in [("needs", "200ms"), ("prefers", "200ms"), ("assigned", "1s")] {
-            if haresources.is_some_and(|text| text.contains(kind)) {
+            if haresources.is_some_and(|text| text.contains(kind))
+                || crm.is_some_and(|text| text.contains(&format!("hearth-{kind}")))
+            {
                 ha_cf += &format!("monitor {interval} {kind}\n");
             }
         }
@@ -69,7 +71,7 @@ impl Environment for FullyInstalled {
     }
     fn script(&self, name: &str) -> Option<(AgentClass, String)> {
         // A script with one of these names would replace the built-in word.
-        let is_built_in = ["assigned", "needs", "notify", "prefers"].contains(&name);
+        let is_built_in = ["assigned", "name", "needs", "notify", "prefers"].contains(&name);
         (!is_built_in).then(|| (AgentClass::Heartbeat, name.into()))
     }
     fn scripts(&self) -> Vec<String> {

@@ -25,6 +25,7 @@ pub(super) struct AttributeSet<'a> {
 
 impl<'a> Translator<'a> {
     /// Resolves references, and sorts sets by precedence. Of two sets with equal scores, Pacemaker 2.1.5 prefers the later one.
+    /// Other versions prefer the earlier one, so a set with a rule comes first, where its rule is reported and not dropped.
     fn by_precedence(&mut self, sets: Vec<Tag<'a>>) -> Vec<Tag<'a>> {
         let mut ranked = Vec::new();
         for set in sets.into_iter().rev() {
@@ -34,7 +35,8 @@ impl<'a> Translator<'a> {
                 None => self.input.reject(set, "has an invalid score"),
             }
         }
-        ranked.sort_by_key(|(is_ordinary, score, _)| (*is_ordinary, *score));
+        let has_rule = |set: &Tag<'a>| set.children().any(|child| child.has_tag_name("rule"));
+        ranked.sort_by_key(|(is_ordinary, score, set)| (*is_ordinary, *score, !has_rule(set)));
         ranked.into_iter().map(|(.., set)| set).collect()
     }
 

@@ -9,11 +9,12 @@ use hearth_config::{Complaint, Config, Fencing, Level};
 use hearth_crm::{Context, OptionRow, Support, Values, option_rows, translate};
 use hearth_dryrun::{Event, State, Trace, dry_run};
 use hearth_types::{FailurePolicy, NodeName};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The observable behaviour of a configuration. A dry run neither fences nor lets failures expire, so those settings are added.
-type Outcome = (Trace, Fencing, FailurePolicy);
+/// The observable behaviour of a configuration. A dry run does not fence, let failures expire, or run checks, hooks and providers, so
+/// those settings are added.
+type Outcome = (Trace, Fencing, FailurePolicy, BTreeSet<String>);
 
 fn config(crm: &str) -> Config {
     let parsed = host::parse(crm);
@@ -31,7 +32,9 @@ fn outcome(crm: &str) -> Outcome {
     let events = [Event::Configure(&first), wait, Event::Crash("x", &nodes[0]), wait, Event::Configure(&second)];
     let trace = dry_run(&State::empty(&nodes), &events, &|_, _| true).expect("the configuration is valid");
     assert!(trace.is_settled, "{crm}");
-    (trace, first.cluster.fencing, first.failing)
+    let ports = first.addressing.probes.keys().map(u16::to_string);
+    let words = first.words().map(String::from).chain(ports).collect();
+    (trace, first.cluster.fencing, first.failing, words)
 }
 
 /// Returns every spelling of a row as it is written in crm syntax, each with its name. `value` is used unless the row lists values.
@@ -89,16 +92,19 @@ fn every_obeyed_option_changes_what_the_cluster_does() {
 }
 
 #[test]
-fn every_harmless_option_changes_nothing_and_prints_its_note() {
+fn every_harmless_or_ignored_option_changes_nothing_and_prints_its_note() {
     let (mut faults, mut baselines) = (Vec::new(), BTreeMap::new());
     for row in option_rows() {
-        let Support::Harmless { note } = row.support else { continue };
+        let (level, note) = match row.support {
+            Support::Harmless { note } => (Level::Note, note),
+            Support::Ignored { note } => (Level::Warning, note),
+            Support::Obeyed { .. } | Support::Refused { .. } => continue,
+        };
         let template = examples::site(row.context);
         let without = baselines.entry(row.context).or_insert_with(|| outcome(&template.replace("{}", "")));
         for (name, option) in spellings(row, some_value(row)) {
             let crm = template.replace("{}", &option);
-            let is_note =
-                |it: &Complaint| it.level == Level::Note && it.title.contains(&name) && it.title.ends_with(note);
+            let is_note = |it: &Complaint| it.level == level && it.title.contains(&name) && it.title.ends_with(note);
             if !host::parse(&crm).complaints.iter().any(is_note) {
                 faults.push(format!("`{option}` has no note in\n{crm}"));
             } else if outcome(&crm) != *without {

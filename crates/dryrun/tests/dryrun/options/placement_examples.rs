@@ -19,6 +19,16 @@ pub fn of(row: &OptionRow) -> Option<(&'static str, String)> {
         (Context::Resource, "allow-unhealthy-nodes") => {
             ("true", health("red", "\nlocation l x 5: a\nproperty node-health-strategy=only-green"))
         }
+        (Context::Resource, "hearth-needs*" | "hearth-prefers*") => ("process:nginx", plain),
+        (Context::Resource, "hearth-notify*") => ("/bin/true", plain),
+        (Context::Resource, "hearth-probe*") => ("61000", plain),
+        (Context::Resource, "hearth-assigned*") => (
+            "/bin/true",
+            format!(
+                "primitive ip IPaddr2 params ip=10.0.0.50 cidr_netmask=24 nic=eth0 meta {{}}\n{}",
+                plain.replace("{}", "")
+            ),
+        ),
         (Context::Node, "#health*") => ("red", format!("{plain}\nproperty node-health-strategy=only-green")),
         (Context::Clone, "clone-min") => ("3", format!("{plain}\nprimitive y Dummy\norder o Mandatory: c y")),
         (Context::Clone, "clone-node-max") => ("2", format!("{plain} globally-unique=true clone-max=4")),

@@ -463,7 +463,7 @@ impl World {
 
     pub fn waits(&self, id: &str) -> Option<String> {
         self.out.iter().rev().find_map(|it| match it {
-            ExecutorOutput::Waiting { resource, reason } if resource.as_str() == id => Some(reason.clone()),
+            ExecutorOutput::Waiting { resource, reason, .. } if resource.as_str() == id => Some(reason.clone()),
             _ => None,
         })?
     }

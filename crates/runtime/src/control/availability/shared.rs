@@ -52,7 +52,8 @@ impl Availability {
             let from_ms = from_ms.max(served.since_ms);
             let is_missed = |it: &Outage| it.from_ms < to_ms && it.to_ms.is_some_and(|end| end > from_ms);
             for outage in told.into_iter().filter(is_missed) {
-                learnt |= served.learn(outage);
+                // The other node may have been off for longer, and this one saw the group running until `from_ms`.
+                learnt |= served.learn(Outage { from_ms: outage.from_ms.max(from_ms), ..outage });
             }
         }
         learnt

@@ -19,6 +19,7 @@ fn at(hour: u64, state: &str, node: &str) -> Status {
         health: None,
         name: None,
         standbys: None,
+        losses: Vec::new(),
     };
     let web1 = NodeView {
         name: "web1".into(),
@@ -251,6 +252,18 @@ fn what_runs_nowhere_when_the_node_is_back_was_down_since_it_last_looked() {
     let mut served = restarted(served, 4);
     served.look(&at(12, "started", "web2"));
     assert_eq!(served.views(BEGIN + 12 * HOUR)[0].year, 0.75);
+}
+
+/// Harm: the group has started again before this node's first evaluation, and the blackout counts as served.
+#[test]
+fn a_group_that_was_started_after_this_node_joined_was_down_until_then() {
+    let mut served = Availability::default();
+    served.look(&at(0, "started", "web1"));
+    let mut served = restarted(served, 1);
+    let mut back = at(4, "started", "web1");
+    back.internal.assigned_since_join.extend([back.groups[0].id.clone()]);
+    served.look(&back);
+    assert_eq!(served.views(BEGIN + 4 * HOUR)[0].year, 0.25);
 }
 
 /// Harm: a restart of the cluster erases the history of an instance whose node comes up last.

@@ -45,12 +45,15 @@ impl Placing<'_> {
         cluster.wishes(&cluster.items[batch.clone].locations, true, |node, score, _| {
             extra[node] = add(extra[node], score)
         });
+        let (ranks, unit) = (&self.facts.promotion_ranks, batch.unit);
+        let ranked = |node: Option<usize>| node.and_then(|node| ranks.get(&(unit, node))).copied().unwrap_or_default();
         for copy in batch.order.clone() {
             let Some(node) = self.home_of(copy).and_then(|seat| seat.node) else { continue };
-            let asked = self.facts.asked_promoted.get(&(batch.unit, node)).copied().unwrap_or_default();
-            // Some agents give a score to the promoted copy alone: another one is promoted where people ask for it.
             let said = if piece.may_promote { self.said(copy, node).unwrap_or(-1) } else { -INFINITY };
-            self.states[copy].merit = add(add(said, extra[node]), asked);
+            let merit = add(said, extra[node]);
+            // Some agents score only the promoted instance, so a request overrides a finite negative score.
+            let (_, is_requested) = ranked(Some(node));
+            self.states[copy].merit = if is_requested && merit > -INFINITY { merit.max(0) } else { merit };
             let follows = if self.item(copy).parts.is_empty() { self.ties(copy).follows.clone() } else { Vec::new() };
             for at in follows {
                 self.follow(copy, &self.edge(at));
@@ -64,12 +67,15 @@ impl Placing<'_> {
         };
         let mut line: Vec<_> = Vec::new();
         for (copy, merit) in batch.order.clone().into_iter().zip(merits) {
-            line.push(((-merit, !was(self, copy), self.place_in_line(batch, copy)), copy));
+            let node = self.home_of(copy).and_then(|seat| seat.node);
+            let deficit = node.and_then(|node| self.said(copy, node)).map_or(1, |score| -score.min(0));
+            let deficit = if ranked(node).1 { deficit } else { 0 };
+            line.push(((ranked(node).0, -merit, deficit, !was(self, copy), self.place_in_line(batch, copy)), copy));
         }
         line.sort_by_key(|(key, _)| *key);
         batch.order = line.iter().map(|(_, copy)| *copy).collect();
         let (mut promoted, mut taken) = (0, alloc::vec![false; self.width]);
-        for ((merit, ..), copy) in line {
+        for ((_, merit, ..), copy) in line {
             let place = self.home_of(copy).and_then(|seat| seat.node);
             let is_good = place.is_some_and(|node| match piece.managed {
                 true => merit <= 0 && promoted < piece.promoted_max && self.states[copy].merit >= 0 && !taken[node],

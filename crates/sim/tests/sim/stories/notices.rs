@@ -89,3 +89,44 @@ fn what_cannot_be_agreed_on_holds_nobody_up_for_long() {
     until(&mut world, "it hears of its own promotion", |site| hears(site, new, "post", "promote"));
     assert!(!reads(&world.site, old, "primary"), "it was agreed on, which is not what this is about");
 }
+
+/// Returns a list of the notification that a node is receiving.
+fn listed(site: &Site, node: usize, list: &str) -> String {
+    let notification = site.machines[node].ops.values().find(|op| op.action == OpAction::Notify).unwrap();
+    let prefix = format!("CRM_meta_notify_{list}_uname=");
+    notification.spec.args.iter().find_map(|arg| arg.strip_prefix(&prefix)).unwrap().trim().to_owned()
+}
+
+/// Harm: RabbitMQ keeps a fenced member for ever, because no agent has stopped it.
+#[test]
+fn the_survivors_are_notified_of_the_stop_that_fencing_implies() {
+    let mut world = cluster(CRM, 3, 1, None);
+    world.run(ms(3000));
+    world.act(&Act::PowerOff(2));
+    for node in [0, 1] {
+        let mut world = world.fork().unwrap();
+        until(&mut world, "the stop is notified", |site| hears(site, node, "post", "stop"));
+        assert_eq!(listed(&world.site, node, "stop"), "c");
+    }
+}
+
+/// Harm: PAF takes the next promotion for a switchover from an instance that never was the primary, and refuses it.
+#[test]
+fn the_promotion_after_a_failed_one_is_a_failover() {
+    let (mut world, _, new) = switch(3, 1);
+    let flaw = Some(hearth_sim::agent::Flaw::FailStart);
+    world.act(&Act::Agent { node: new, resource: RIGHT.to_owned(), flaw });
+    until(&mut world, "the promotion begins", |site| promotes(site, new));
+    until(&mut world, "the failed instance is demoted", |site| hears(site, new, "pre", "demote"));
+    assert_eq!(
+        (listed(&world.site, new, "stop"), listed(&world.site, new, "promote")),
+        (world.site.name(new).to_owned(), String::new())
+    );
+
+    let other = (new + 1) % 3;
+    until(&mut world, "another instance is promoted", |site| hears(site, other, "pre", "promote"));
+    assert_eq!(
+        (listed(&world.site, other, "demote"), listed(&world.site, other, "master")),
+        (String::new(), String::new())
+    );
+}

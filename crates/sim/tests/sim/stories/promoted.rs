@@ -78,3 +78,16 @@ fn a_move_that_an_earlier_one_stands_against_names_that() {
     assert!(matches!(order(to("web", "a")), Reply::Done { .. }));
     assert_eq!(world.site.running_on(&"web".into()), [0]);
 }
+
+/// Harm: a crashed primary starts again as a replica before anybody has looked at its data.
+#[test]
+fn the_failure_of_a_promoted_role_counts_towards_the_threshold_of_its_instance() {
+    let crm = "primitive db Dummy meta migration-threshold=1\nms dbs db\n\
+        location anywhere dbs rule role=Promoted 1: defined #uname\n";
+    let mut world = cluster(crm, 2, 1, None);
+    let old = world.site.running_on(&"db:promoted".into())[0];
+    world.act(&hearth_sim::Act::Dies { node: old, resource: "db:promoted".to_owned() });
+    world.run(ms(10_000));
+    assert_eq!(world.site.running_on(&"db:promoted".into()), [1 - old]);
+    assert_eq!(world.site.running_on(&format!("db@{}", world.site.name(old)).into()), [0; 0]);
+}

@@ -2,8 +2,10 @@
 
 mod crm;
 mod features;
+mod forecast;
 mod found;
 mod known;
 mod mutants;
 mod runs;
 mod standby;
+mod syntaxes;

@@ -3,7 +3,7 @@
 
 use super::{Choice, General, Planner};
 use crate::Cause;
-use crate::wanted::{Target, permitted_members};
+use crate::targets::{Target, permitted_members};
 use alloc::format;
 use alloc::string::String;
 use hearth_cib::{Entry, MemberState};

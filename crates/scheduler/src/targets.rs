@@ -1,11 +1,14 @@
 //! Where resources.crm puts each of its groups, and how much of each is running with its predecessors.
 
+pub(crate) mod confined;
 mod demand;
 mod facts;
 mod failures;
 mod orders;
+mod tiers;
 mod transition;
 
+use crate::eligible::{Demotion, Tier};
 use crate::score::Place;
 use crate::{Alive, Cause};
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -29,6 +32,8 @@ pub(crate) struct Target {
     pub(crate) at: Option<usize>,
     /// What each node is worth for it, in the order of the record; empty for a copy, which has only one.
     pub(crate) scores: Vec<Score>,
+    /// The tier of each node, in the same order, or `None` for a node that is closed anyway. Empty if the tiers are equal.
+    pub(crate) tiers: Vec<Option<Tier>>,
     /// Why it goes to that node, if the reason is not in `scores`.
     pub(crate) grounds: Option<(Cause, String)>,
     /// The number of leading members that should run there.
@@ -76,9 +81,16 @@ impl Target {
         });
     }
 
+    /// Returns why the node at `at` is in a lower tier than the chosen one.
+    pub(crate) fn demotion(&self, at: usize) -> Option<Demotion> {
+        let tier = |at: usize| *self.tiers.get(at)?;
+        tier(at)?.demotion(tier(self.at?)?)
+    }
+
     /// Returns true if the scores allow another node than the chosen one.
     pub(crate) fn has_alternative(&self) -> bool {
-        self.scores.iter().enumerate().any(|(at, score)| Some(at) != self.at && score.value() >= 0)
+        let is_open = |(at, score): (usize, &Score)| score.value() >= 0 || self.demotion(at).is_some();
+        self.scores.iter().enumerate().any(|it| Some(it.0) != self.at && is_open(it))
     }
 
     /// Whether a plan makes the same of both. What nodes are worth is only told.
@@ -130,12 +142,13 @@ pub(crate) fn targets(record: &Record, view: &Alive, earlier: Option<&Transition
     for (unit, place) in all.model.units.iter().zip(places).filter(|(unit, _)| !unit.is_fence_device()) {
         all.add_targets(unit, place, &mut targets);
     }
+    all.add_tiers(&mut targets);
     all.add_orders(&all.running(), &mut targets);
     for (group, target) in &mut targets {
         target.observe(record, view, group);
     }
     let groups = targets.keys().cloned().collect();
-    take_down(&mut targets, groups);
+    take_down(&mut targets, groups, |_| ALL);
     (targets, transition)
 }
 
@@ -155,16 +168,17 @@ pub(crate) fn see_again(
         open.extend(target.behind.iter().cloned());
         before.insert(id, was);
     }
-    take_down(targets, before.keys().cloned().collect());
+    take_down(targets, before.keys().cloned().collect(), |_| ALL);
     before.retain(|id, was| targets.get(id).is_some_and(|target| (target.up, target.is_live) != *was));
     before.into_keys().collect()
 }
 
 /// Counts as down the members that lack a mandatory predecessor, beginning with these groups and following their dependents.
-fn take_down(targets: &mut Targets, mut open: Vec<GroupId>) {
+/// `running` returns the argument of that name for [`missing`].
+pub(crate) fn take_down(targets: &mut Targets, mut open: Vec<GroupId>, running: impl Fn(&GroupId) -> usize) {
     while let Some(id) = open.pop() {
         let Some(target) = targets.get(&id) else { continue };
-        let lacking = missing(target, targets, ALL).map(|missing| missing.from);
+        let lacking = missing(target, targets, running(&id)).map(|missing| missing.from);
         let Some(from) = lacking.filter(|from| *from < target.up || target.is_live) else { continue };
         open.extend(target.behind.iter().cloned());
         if let Some(target) = targets.get_mut(&id) {

@@ -2,8 +2,8 @@
 
 use super::Planner;
 use crate::Cause;
+use crate::targets::{Target, has_limits, missing};
 use crate::verdict::General;
-use crate::wanted::{Target, has_limits, missing};
 use alloc::format;
 use alloc::string::String;
 use hearth_cib::Entry;

@@ -3,8 +3,8 @@
 //! None of these affects the placement. They only delay an entry until other pending actions have completed.
 
 use super::Planner;
+use crate::targets::{ALL, Target, missing};
 use crate::verdict::General;
-use crate::wanted::{ALL, Target, missing};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;

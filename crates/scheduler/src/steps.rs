@@ -1,13 +1,15 @@
 //! The planner: decides for each group what must happen next, whichever file defines it.
 
+mod candidates;
+pub(crate) mod destination;
 mod held;
 mod limit;
+mod line;
+mod moves;
 mod order;
-mod preferences;
 pub(crate) mod sequence;
 mod since;
-mod steps;
-pub(crate) mod unmanaged;
+mod unmanaged;
 mod words;
 
 use alloc::borrow::Cow;
@@ -20,10 +22,12 @@ use hearth_cib::{Entry, MemberState, Record};
 use hearth_model::graph::Management;
 use hearth_types::{Admission, GroupId, GroupSpec, NodeName, ResourceId};
 
+use crate::eligible::Demotion;
+use crate::management::management;
+use crate::targets::{Demand, Targets, demands, missing, targets};
 use crate::verdict::{General, check_results};
-use crate::wanted::{Demand, Targets, demands, missing, targets};
 use crate::{Alive, Alternative, Cause, Placement, Plan, Planned};
-use preferences::Candidate;
+use candidates::{Candidate, best_tier};
 
 /// A node and why it.
 struct Choice {
@@ -46,7 +50,6 @@ pub(crate) struct Planner<'a> {
 /// What is the same for all groups: for thousands of them on a hundred nodes it is found out once.
 struct Node {
     name: NodeName,
-    pings: u16,
     general: General,
     /// How many groups it has, with all actions so far.
     groups: usize,
@@ -73,8 +76,7 @@ impl<'a> Planner<'a> {
 
     /// One that nobody has counted.
     fn node(&self, name: &NodeName) -> Node {
-        let pings = self.record.nodes.get(name).map_or(0, |node| node.pings.0);
-        Node { name: name.clone(), pings, general: General::of(&self.record, self.view, name), groups: 0 }
+        Node { name: name.clone(), general: General::of(&self.record, self.view, name), groups: 0 }
     }
 
     pub(crate) fn run(mut self) -> Plan {
@@ -137,11 +139,10 @@ impl<'a> Planner<'a> {
     }
 
     fn place(&mut self, group: &GroupSpec, demand: Demand) -> Placement {
-        let candidates = self.last_resorts(group, self.candidates(group));
+        let candidates = self.candidates(group);
         let (reason, blocked) = self.decide(group);
         let node = self.record.assignments.get(&group.id).map(|assignment| assignment.node.clone());
-        let usable = candidates.iter().filter(|candidate| candidate.obstacle.is_none());
-        let reach = usable.map(|candidate| candidate.pings).max().unwrap_or(0);
+        let best = best_tier(&candidates).unwrap_or_default();
         let here = candidates.iter().find(|candidate| Some(&candidate.node) == node.as_ref());
         let rank = here.map_or(0, |here| here.rank);
         let targets = self.targets.clone();
@@ -149,10 +150,18 @@ impl<'a> Planner<'a> {
         let alternatives = candidates
             .iter()
             .filter(|candidate| Some(&candidate.node) != node.as_ref())
-            .map(|candidate| Alternative {
-                node: candidate.node.clone(),
-                against: self.against(group, target, candidate, reach, rank),
-                could_run: candidate.obstacle.is_none() && words::is_allowed(target, candidate.at),
+            .map(|candidate| {
+                let demotion = match target {
+                    Some(target) => candidate.at.and_then(|at| target.demotion(at)),
+                    None => candidate.tier.demotion(best),
+                };
+                Alternative {
+                    node: candidate.node.clone(),
+                    against: self.against(group, target, candidate, demotion, rank),
+                    could_run: candidate.obstacle.is_none()
+                        && demotion != Some(Demotion::Quarantined)
+                        && words::is_allowed(target, candidate.at),
+                }
             })
             .collect();
         let says = |candidate: &Candidate| candidate.obstacle.as_ref().is_some_and(|obstacle| obstacle.says_way_out);
@@ -170,7 +179,7 @@ impl<'a> Planner<'a> {
     /// Why it is where it will be, and what it waits for.
     fn decide(&mut self, group: &GroupSpec) -> (String, Option<String>) {
         let current = self.record.assignments.get(&group.id).map(|assignment| assignment.node.clone());
-        match unmanaged::management(&self.record, self.view, group) {
+        match management(&self.record, self.view, group) {
             Management::Managed => {}
             Management::Unmanaged => return self.leave_alone(group, current.as_ref(), "is unmanaged"),
             Management::Maintenance => return self.leave_alone(group, current.as_ref(), "is in maintenance"),
@@ -186,7 +195,7 @@ impl<'a> Planner<'a> {
             return self.hold(group, current.as_ref(), held);
         }
         let targets = self.targets.clone();
-        let target = targets.get(&group.id).map_or_else(|| Cow::Owned(self.target_by_preference(group)), Cow::Borrowed);
+        let target = targets.get(&group.id).map_or_else(|| Cow::Owned(self.target_of_line(group)), Cow::Borrowed);
         match &current {
             None => self.begin(group, &target),
             Some(node) => self.stay_or_go(group, &target, node),
@@ -232,7 +241,8 @@ impl<'a> Planner<'a> {
     fn could_outrank(&self, group: &GroupSpec, node: &NodeName, chosen: &NodeName) -> bool {
         let rank = |node: &NodeName| group.preferred.iter().take_while(|it| *it != node).count();
         let mut preferred = check_results(&self.record, self.view, (group, chosen), false);
-        rank(node) < rank(chosen) || preferred.any(|(_, result)| result != Some(true))
+        // The scores of resources.crm cannot be compared without a placement.
+        group.preferred.is_empty() || rank(node) < rank(chosen) || preferred.any(|(_, result)| result != Some(true))
     }
 
     /// Returns true if a node could run the group, but has not yet reported one of the group's checks.

@@ -1,8 +1,9 @@
 //! What a start or stop that the planner decides must wait for.
 
-use super::{Planner, unmanaged};
+use super::Planner;
+use crate::management::management;
+use crate::targets::{ALL, Dependent, Target, missing};
 use crate::verdict::{General, Obstacle, obstacle_by};
-use crate::wanted::{ALL, Dependent, Target, missing};
 use hearth_cib::ResourceState;
 use hearth_model::graph::Management;
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec};
@@ -10,11 +11,11 @@ use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec};
 impl Planner<'_> {
     /// Returns what speaks against a group on a node that has it already.
     pub(super) fn obstacle_in_place(&self, group: &GroupSpec, node: &NodeName) -> Option<Obstacle> {
-        obstacle_by(&General::without_quarantine(&self.record, self.view, node), &self.record, self.view, group, node)
+        obstacle_by(&General::of(&self.record, self.view, node), &self.record, self.view, group, node)
     }
 
     pub(super) fn is_managed(&self, group: &GroupSpec) -> bool {
-        unmanaged::management(&self.record, self.view, group) == Management::Managed
+        management(&self.record, self.view, group) == Management::Managed
     }
 
     /// Returns true if a member from position `from` on may be active on a node for which `counts` holds.

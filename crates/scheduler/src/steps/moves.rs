@@ -2,8 +2,8 @@
 
 use super::{Choice, Planner, since};
 use crate::Cause;
+use crate::targets::{ALL, Target, has_limits, missing, permitted_members};
 use crate::verdict::{General, Obstacle};
-use crate::wanted::{ALL, Target, has_limits, missing, permitted_members};
 use alloc::format;
 use alloc::string::{String, ToString};
 use hearth_cib::Entry;
@@ -116,9 +116,9 @@ impl Planner<'_> {
     /// Returns why a group goes to `node`. `cause` applies if the scores alone have decided.
     fn choice(&self, group: &GroupSpec, target: &Target, node: &NodeName, cause: Cause) -> Choice {
         let requested = self.record.placements.get(&group.id).filter(|placement| placement.allows(node));
-        let (cause, reason) = match (requested, &target.grounds) {
+        let (cause, reason) = match (requested, target.grounds.clone().or_else(|| self.tier_grounds(group, target))) {
             (Some(placement), _) => (Cause::Requested, placement.by.clone()),
-            (None, Some(grounds)) => grounds.clone(),
+            (None, Some(grounds)) => grounds,
             (None, None) => (cause, self.merit(target, node)),
         };
         Choice { node: node.clone(), cause, reason }

@@ -1,6 +1,7 @@
 //! Tells the scoring engine where resources cannot run because of failures.
 
 use super::facts::{Exceptions, Groups};
+use super::tiers::harmed_units;
 use crate::score::{Place, Present};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
@@ -27,7 +28,7 @@ impl Groups<'_> {
             let mut trial = exceptions.clone();
             trial.evicted.extend(evicted);
             let moved = self.present(&trial).place();
-            if moved[index].running() > places[index].running() && self.harms_nothing(&places, &moved) {
+            if moved[index].running() > places[index].running() && harmed_units(&places, &moved).next().is_none() {
                 (*exceptions, places) = (trial, moved);
             }
         }
@@ -78,18 +79,23 @@ impl Groups<'_> {
                 (limit > 0).then_some((&*member.id.text, limit))
             })
             .collect();
+        // The failures of an instance and of its promoted role count together, and ban the whole instance.
+        let mut totals = BTreeMap::new();
         for ((id, node, action), failure) in self.record.failures.iter() {
             let (name, is_right) = plain_name(id.as_str());
-            let is_limit = |limit: &i32| u32::try_from(*limit).is_ok_and(|limit| failure.count >= limit);
             let scope = self.record.spec(id).map_or(FailureScope::Instance, |spec| spec.failure_scope(failure.code));
-            let closes = match action {
-                OpAction::Start => self.record.is_banned_by_start(&view.failing, id, node),
-                // Where people want to look first it stays; what is ignored moves nothing.
-                OpAction::Monitor if view.failing.on_fail(id) == OnFail::Ignore => false,
-                OpAction::Monitor if view.failing.on_fail(id).waits_for_people() => false,
-                OpAction::Monitor => scope != FailureScope::Instance || limits.get(name).is_some_and(is_limit),
-                _ => false,
+            // An ignored failure moves nothing, and a blocked resource waits for the operator where it is.
+            let on_fail = view.failing.on_fail(id);
+            let (closes, counts) = match action {
+                OpAction::Start => (self.record.is_banned_by_start(&view.failing, id, node), is_right),
+                OpAction::Monitor if on_fail == OnFail::Ignore || on_fail.waits_for_people() => (false, false),
+                OpAction::Monitor => (scope != FailureScope::Instance, true),
+                _ => (false, false),
             };
+            if counts {
+                let total: &mut u32 = totals.entry((name, node)).or_default();
+                *total = total.saturating_add(failure.count);
+            }
             match place(node).filter(|_| closes) {
                 Some(_) if scope == FailureScope::Cluster => {
                     (0..self.record.node_order.len()).for_each(|at| present.close(name, at));
@@ -98,6 +104,10 @@ impl Groups<'_> {
                 Some(at) => present.close(name, at),
                 None => {}
             }
+        }
+        for ((name, node), total) in totals {
+            let is_reached = limits.get(name).is_some_and(|limit| total >= limit.unsigned_abs());
+            place(node).filter(|_| is_reached).into_iter().for_each(|at| present.close(name, at));
         }
     }
 }

@@ -1,19 +1,17 @@
 //! Describes the cluster state to the scoring engine, and obtains a placement from it.
 
+use super::tiers::Restriction;
 use crate::Alive;
-use crate::choose::unmanaged::management;
+use crate::management::management;
 use crate::score::{Place, Position, Present};
-use crate::verdict::{General, Obstacle, obstacle_by};
+use crate::verdict::{General, Obstacle, obstacle_by, of_providers, unmet_check};
 use alloc::string::ToString;
 use alloc::vec;
 use alloc::vec::Vec;
-use hearth_cib::{Record, RequestedPlacement, ResourceState};
+use hearth_cib::{Record, ResourceState};
 use hearth_model::graph::Management;
 use hearth_model::{Model, Score, Unit};
 use hearth_types::{FailurePolicy, GroupId, GroupSpec, NodeName, OnFail, ResourceSpec, copy_name, promoted_name};
-
-/// Reaching more ping targets outweighs every configured score, but not an operator's command (R-MEM-9).
-const REACH: i64 = 400_000;
 
 /// Units of the file and what they are called in the record.
 pub(crate) struct Groups<'a> {
@@ -28,11 +26,9 @@ pub(crate) struct Groups<'a> {
 
 /// Units that are placed under other conditions than the rest, by their indices in the model.
 #[derive(Clone, Default)]
-pub(super) struct Exceptions {
-    /// These may start on quarantined nodes.
-    unquarantined: Vec<usize>,
-    /// These may run only where an operator has moved them.
-    confined: Vec<usize>,
+pub(crate) struct Exceptions {
+    /// These may use only some tiers of nodes.
+    pub(super) restrictions: Vec<Restriction>,
     /// These must leave a node, because a unit that follows them has failed there.
     pub(super) evicted: Vec<(usize, usize)>,
 }
@@ -84,61 +80,12 @@ impl<'a> Groups<'a> {
         self.record.node_order.iter().position(|name| *name == assignment.node)
     }
 
-    /// Applies the rules once, and returns the place of every unit.
-    pub(super) fn place_once(&self) -> Vec<Place> {
+    /// Applies the rules once. Returns the place of every unit, and the exceptions that have led to it.
+    pub(crate) fn place_once(&self) -> (Vec<Place>, Exceptions) {
         let mut exceptions = Exceptions::default();
-        let mut places = self.present(&exceptions).place();
-        let units = || self.model.units.iter().enumerate();
-        if !self.view.quarantined.is_empty() {
-            let is_down = |(at, unit): &(usize, &Unit)| {
-                places[*at].members.iter().all(|members| *members < unit.running(&self.model.defaults).len())
-            };
-            exceptions.unquarantined = units().filter(is_down).map(|(at, _)| at).collect();
-            if !exceptions.unquarantined.is_empty() {
-                places = self.present(&exceptions).place();
-            }
-        }
+        let places = self.present(&exceptions).place();
         let places = self.follow_failed(&mut exceptions, places);
-        exceptions.confined = units().map(|(at, _)| at).filter(|at| self.defies_move(*at, &places)).collect();
-        self.confine(exceptions, &places).unwrap_or(places)
-    }
-
-    /// Returns the facts of the cluster state as it is.
-    pub(crate) fn facts(&self) -> Present<'a> {
-        self.present(&Exceptions::default())
-    }
-
-    /// Returns a placement in which moves beat `location inf:`, unless that would stop something or undo another move.
-    fn confine(&self, mut exceptions: Exceptions, before: &[Place]) -> Option<Vec<Place>> {
-        while !exceptions.confined.is_empty() {
-            let places = self.present(&exceptions).place();
-            let count = exceptions.confined.len();
-            exceptions.confined.retain(|unit| !places[*unit].nodes.is_empty());
-            if exceptions.confined.len() == count {
-                return self.harms_nothing(before, &places).then_some(places);
-            }
-        }
-        None
-    }
-
-    /// Returns true if another placement stops nothing, and undoes no move by an operator.
-    pub(super) fn harms_nothing(&self, before: &[Place], after: &[Place]) -> bool {
-        (0..after.len()).all(|unit| {
-            after[unit].running() >= before[unit].running()
-                && (!self.defies_move(unit, after) || self.defies_move(unit, before))
-        })
-    }
-
-    /// Returns true if a unit is placed elsewhere than where an operator has moved it.
-    fn defies_move(&self, unit: usize, places: &[Place]) -> bool {
-        let node = places[unit].nodes.first().map(|at| &self.record.node_order[*at]);
-        self.move_of(&self.model.units[unit]).zip(node).is_some_and(|(placement, node)| !placement.allows(node))
-    }
-
-    /// Returns the move that is in force for a unit that is no clone.
-    fn move_of(&self, unit: &Unit) -> Option<&'a RequestedPlacement> {
-        let placements = &self.record.placements;
-        (unit.clone.is_none() && !placements.is_empty()).then(|| placements.get(&unit.id().text.as_str().into()))?
+        (self.place_by_tiers(&mut exceptions, places), exceptions)
     }
 
     /// Returns true if a group is running on a node, or is being restarted there.
@@ -183,7 +130,7 @@ impl<'a> Groups<'a> {
     }
 
     /// Returns all facts for a placement.
-    pub(super) fn present(&self, exceptions: &Exceptions) -> Present<'a> {
+    pub(crate) fn present(&self, exceptions: &Exceptions) -> Present<'a> {
         let (record, mut present) = (self.record, self.running());
         let is_held = |id: &GroupId| {
             record.model.group(id).is_some_and(|it| management(record, self.view, it) != Management::Managed)
@@ -193,73 +140,64 @@ impl<'a> Groups<'a> {
                 present.suspend_target_role(index);
             }
         }
-        self.open_nodes(&exceptions.unquarantined, &mut present);
+        self.open_nodes(&mut present);
         self.close_failed(&mut present);
-        self.ask(&mut present);
+        self.close_unfit(&mut present);
         exceptions
             .evicted
             .iter()
             .for_each(|(unit, at)| present.close(&self.model.units[*unit].members[0].id.text, *at));
-        for unit in exceptions.confined.iter().map(|at| &self.model.units[*at]) {
-            let is_barred = |name: &NodeName| self.move_of(unit).is_some_and(|placement| !placement.allows(name));
-            let barred = record.node_order.iter().enumerate().filter(|(_, name)| is_barred(name));
-            barred.for_each(|(at, _)| present.close(&unit.members[0].id.text, at));
-        }
+        exceptions.restrictions.iter().for_each(|restriction| restriction.apply(&mut present));
         present
     }
 
-    /// Opens the nodes that can run anything at all.
-    fn open_nodes(&self, unquarantined: &[usize], present: &mut Present<'_>) {
+    /// Returns, for each node, what keeps it from running anything at all.
+    pub(super) fn general_obstacles(&self) -> Vec<Option<Obstacle>> {
         let (record, view) = (self.record, self.view);
         let anything = GroupSpec { id: GroupId::from(""), preferred: Vec::new(), resources: Vec::new() };
         let against = |view: &Alive| -> Vec<Option<Obstacle>> {
-            let of =
-                |name| obstacle_by(&General::without_quarantine(record, view, name), record, view, &anything, name);
+            let of = |name| obstacle_by(&General::of(record, view, name), record, view, &anything, name);
             record.node_order.iter().map(of).collect()
         };
-        let mut obstacles = against(view);
-        // Rather a node on which something failed than none.
+        let obstacles = against(view);
+        // A node on which something has failed is better than none.
         if view.failing.has(OnFail::Standby) && obstacles.iter().all(Option::is_some) {
-            obstacles = against(&Alive { failing: FailurePolicy::default(), ..view.clone() });
+            return against(&Alive { failing: FailurePolicy::default(), ..view.clone() });
         }
-        let mut open = Vec::new();
-        for (at, obstacle) in obstacles.iter().enumerate() {
-            match obstacle {
-                None if view.quarantined.contains_key(&record.node_order[at]) => present.open_for(unquarantined, at),
-                None => {
-                    present.open(at);
-                    open.push(at);
+        obstacles
+    }
+
+    /// Closes the nodes on which a required check of a group does not pass, and those that its provider rules out.
+    fn close_unfit(&self, present: &mut Present<'_>) {
+        let (record, view) = (self.record, self.view);
+        let has_providers = crate::provider::has_reports(record);
+        if view.graph.checks().is_empty() && !has_providers {
+            return;
+        }
+
+        let general = self.general_obstacles();
+        for (unit, position) in self.model.units.iter().zip(&self.positions).filter(|(unit, _)| unit.clone.is_none()) {
+            let Some(group) = record.model.group(&unit.id().text.as_str().into()) else { continue };
+            let (mut last_resorts, mut has_better) = (Vec::new(), false);
+            for (at, node) in record.node_order.iter().enumerate() {
+                match unmet_check(record, view, group, node) {
+                    Some(unmet) if unmet.leave.is_none() && position.nodes.contains(&at) => {}
+                    Some(_) => present.close(&unit.members[0].id.text, at),
+                    None if has_providers && of_providers(record, view, group, node).is_some() => last_resorts.push(at),
+                    None => has_better |= general[at].is_none(),
                 }
-                // What is there waits with it.
-                Some(obstacle) if obstacle.leave.is_none() => present.keep(at),
-                Some(_) => {}
             }
-        }
-        let pings = |at: usize| record.nodes.get(&record.node_order[at]).map_or(0, |node| node.pings.0);
-        let most = open.iter().map(|at| pings(*at)).max().unwrap_or(0);
-        if open.iter().any(|at| pings(*at) < most) {
-            let single = self.model.units.iter().enumerate().filter(|(_, unit)| unit.clone.is_none());
-            for (unit, _) in single {
-                open.iter().filter(|at| pings(**at) == most).for_each(|at| present.like(unit, *at, Score::new(REACH)));
-            }
+            last_resorts.into_iter().filter(|_| has_better).for_each(|at| present.close(&unit.members[0].id.text, at));
         }
     }
 
-    /// Covers the moves that operators requested.
-    fn ask(&self, present: &mut Present<'_>) {
-        if self.record.placements.is_empty() {
-            return;
-        }
-        for (at, unit) in self.model.units.iter().enumerate() {
-            let rights = self.rights(unit);
-            let asked = |group: &GroupId| self.record.placements.get(group);
-            for (node, name) in self.record.node_order.iter().enumerate() {
-                if self.move_of(unit).is_some_and(|placement| placement.allows(name)) {
-                    present.ask(at, node);
-                }
-                if rights.iter().filter_map(asked).any(|placement| placement.allows(name)) {
-                    present.ask_promoted(at, node);
-                }
+    fn open_nodes(&self, present: &mut Present<'_>) {
+        for (at, obstacle) in self.general_obstacles().iter().enumerate() {
+            match obstacle {
+                None => present.open(at),
+                // The groups on this node wait until the obstacle has gone.
+                Some(obstacle) if obstacle.leave.is_none() => present.keep(at),
+                Some(_) => {}
             }
         }
     }

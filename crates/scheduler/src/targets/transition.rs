@@ -80,7 +80,8 @@ impl Groups<'_> {
 
     /// Applies the rules once, as if the units were running at these positions.
     fn arrange(&self, positions: &[Position], roles_only: &[usize]) -> Arrangement {
-        let places = Groups { positions: positions.to_vec(), roles_only: roles_only.to_vec(), ..*self }.place_once();
+        let (places, _) =
+            Groups { positions: positions.to_vec(), roles_only: roles_only.to_vec(), ..*self }.place_once();
         let units = self.model.units.iter().zip(&places);
         Arrangement { positions: units.map(|(unit, place)| self.position_after(unit, place)).collect(), places }
     }

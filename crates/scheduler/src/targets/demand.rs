@@ -6,7 +6,7 @@
 use super::Targets;
 use super::facts::Groups;
 use crate::Alive;
-use crate::choose::unmanaged::is_in_maintenance;
+use crate::management::is_in_maintenance;
 use crate::score::Place;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

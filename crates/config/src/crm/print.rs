@@ -1,0 +1,220 @@
+//! Prints the groups of haresources in crm syntax.
+//!
+//! Every struct is destructured without `..`, so a new field must be translated or named before this module compiles.
+
+use super::{CHECK_AGENT, CHECK_PARAMETER};
+use crate::{Addressing, Config};
+use alloc::borrow::ToOwned;
+use alloc::collections::BTreeSet;
+use alloc::format;
+use alloc::string::{String, ToString};
+use alloc::vec::Vec;
+use core::fmt::Write;
+use hearth_types::{
+    AddressSpec, AgentClass, AutoFailback, GroupSpec, MountPolicy, ResourceId, ResourceKind, ResourceModel,
+    ResourceSpec, ScriptName,
+};
+
+/// The difference in score between two neighbours in the node list of a line.
+const SCORE_STEP: usize = 100;
+
+/// Returns the groups of a configuration without resources.crm in crm syntax. Comments name what must stay in haresources.
+pub fn to_crm(config: &Config) -> String {
+    // ha.cf and authkeys stay as they are. `rules` and `source` follow from resources.crm, and the printer reads the others.
+    let Config {
+        cluster: _,
+        keys: _,
+        failing: _,
+        rules: _,
+        source: _,
+        graph: _,
+        mounts: _,
+        hooks: _,
+        names,
+        resources,
+        addressing,
+    } = config;
+    let ResourceModel { groups, auto_failback, witnesses: _ } = resources;
+    let Addressing { without_reset: _, providers: _, probes: _, anycast } = addressing;
+
+    let mut printer = Printer { config, ids: names.values().cloned().collect(), text: String::new() };
+    groups.iter().for_each(|group| printer.group(group));
+    for address in anycast.iter().flat_map(|line| &line.addresses) {
+        let _ = writeln!(
+            printer.text,
+            "# {}: an `everybody` line cannot be written in crm syntax; keep it in haresources",
+            address.ip
+        );
+    }
+    if *auto_failback == AutoFailback::Off {
+        printer.text.push_str("rsc_defaults resource-stickiness=inf\n");
+    }
+    printer.text
+}
+
+struct Printer<'a> {
+    config: &'a Config,
+    /// The ids that are in use.
+    ids: BTreeSet<String>,
+    text: String,
+}
+
+/// Returns ` NAME="VALUE"`, or nothing for an empty value.
+fn pair(name: &str, value: &str) -> String {
+    match value {
+        "" => String::new(),
+        value => format!(" {name}=\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\"")),
+    }
+}
+
+/// Returns the `meta` section for words of haresources such as `needs::process:nginx`.
+fn meta(words: &[String]) -> String {
+    let mut text = String::from(if words.is_empty() { "" } else { " meta" });
+    for (at, word) in words.iter().enumerate() {
+        let (keyword, value) = word.split_once("::").unwrap_or((word, ""));
+        let suffix = match words[..at].iter().filter(|earlier| earlier.starts_with(keyword)).count() {
+            0 => String::new(),
+            earlier => format!("-{}", earlier + 1),
+        };
+        text += &pair(&format!("hearth-{keyword}{suffix}"), value);
+    }
+    text
+}
+
+impl Printer<'_> {
+    /// Prints a group with its members, and a location for each node that it prefers.
+    fn group(&mut self, group: &GroupSpec) {
+        let (config, GroupSpec { id, preferred, resources }) = (self.config, group);
+        let checks = config.graph.checks().get(id).into_iter().flatten().map(|check| check.attribute.clone());
+        let hooks = config.hooks.get(id).into_iter().flatten().map(|hook| hook.word());
+        let probes =
+            config.addressing.probes.iter().filter(|(_, of)| *of == id).map(|(port, _)| format!("probe::{port}"));
+        let mut extensions: Vec<String> = checks.chain(hooks).chain(probes).collect();
+
+        let mut members = Vec::new();
+        for spec in resources {
+            match self.agent(spec) {
+                Some(agent) => members.push((spec, agent)),
+                None => {
+                    let note = "a resource.d script cannot be written in crm syntax; keep it in haresources";
+                    let _ = writeln!(self.text, "# {}: {note}", spec.id);
+                }
+            }
+        }
+
+        let alias = config.names.get(id);
+        let is_single = members.len() == 1;
+        let mut ids = Vec::new();
+        for (spec, agent) in members {
+            let name = alias.filter(|_| is_single).cloned().unwrap_or_else(|| self.unique(&short_name(spec)));
+            let mut words = Vec::from_iter(self.provider(&spec.id));
+            if is_single {
+                words.append(&mut extensions);
+            }
+            let _ = writeln!(self.text, "primitive {name} {agent}{}", meta(&words));
+            ids.push(name);
+        }
+        let id = match &ids[..] {
+            [] => return,
+            [one] => one.clone(),
+            several => {
+                let id = alias.cloned().unwrap_or_else(|| self.unique(&format!("{}-group", several[0])));
+                let _ = writeln!(self.text, "group {id} {}{}", several.join(" "), meta(&extensions));
+                id
+            }
+        };
+
+        let nodes: Vec<&str> = preferred.iter().filter(|node| !node.is_nobody()).map(|node| node.as_str()).collect();
+        for (at, node) in nodes.iter().enumerate() {
+            let _ = writeln!(self.text, "location {id}-on-{node} {id} {}: {node}", SCORE_STEP * (nodes.len() - at));
+        }
+        if nodes.len() < preferred.len() {
+            let others: Vec<String> = nodes.iter().map(|node| format!("#uname ne {node}")).collect();
+            let _ = writeln!(self.text, "location {id}-nowhere-else {id} rule -inf: {}", others.join(" and "));
+        }
+    }
+
+    fn provider(&self, address: &ResourceId) -> Option<String> {
+        self.config.addressing.providers.get(address).map(|provider| provider.word.clone())
+    }
+
+    /// Returns the agent and its parameters, or `None` if only haresources can call the resource.
+    fn agent(&self, spec: &ResourceSpec) -> Option<String> {
+        // ha.cf sets the remaining fields, and it stays in force.
+        let ResourceSpec {
+            id: _,
+            class,
+            agent,
+            args,
+            kind,
+            owns: _,
+            timeouts: _,
+            monitor: _,
+            on_stop_fail: _,
+            wire_check: _,
+        } = spec;
+        let optional = |name: &str, value: Option<String>| pair(name, &value.unwrap_or_default());
+        match kind {
+            ResourceKind::Address(AddressSpec { ip, prefix, interface, label, broadcast }) => {
+                let more = [
+                    optional("cidr_netmask", prefix.map(|prefix| prefix.to_string())),
+                    optional("nic", interface.clone()),
+                    optional("iflabel", label.clone()),
+                    optional("broadcast", broadcast.map(|ip| ip.to_string())),
+                ];
+                Some(format!("ocf:heartbeat:IPaddr2 params ip={ip}{}", more.concat()))
+            }
+            ResourceKind::Filesystem { device, directory, fstype, options } => {
+                let MountPolicy { force_unmount, run_fsck, fast_stop } =
+                    self.config.mounts.get(directory).copied().unwrap_or_default();
+                let params = [
+                    pair("device", device),
+                    pair("directory", directory),
+                    pair("fstype", fstype),
+                    pair("options", options),
+                    pair("force_unmount", if force_unmount { "" } else { "false" }),
+                    pair("run_fsck", if run_fsck { "" } else { "no" }),
+                    optional("fast_stop", fast_stop.map(|fast| fast.to_string())),
+                ];
+                Some(format!("ocf:heartbeat:Filesystem params{}", params.concat()))
+            }
+            ResourceKind::Script if spec.is_check() => {
+                Some(format!("{CHECK_AGENT} params{}", pair(CHECK_PARAMETER, &args.join("::"))))
+            }
+            ResourceKind::Script => match ScriptName::of(agent) {
+                ScriptName::Ocf { .. } | ScriptName::Unit(_) => {
+                    let pairs = args.iter().filter_map(|arg| arg.split_once('='));
+                    let params: String = pairs.map(|(name, value)| pair(name, value)).collect();
+                    let keyword = if params.is_empty() { "" } else { " params" };
+                    Some(format!("{agent}{keyword}{params}"))
+                }
+                ScriptName::Plain(name) => {
+                    (*class == AgentClass::Lsb && args.is_empty()).then(|| format!("lsb:{name}"))
+                }
+            },
+        }
+    }
+
+    fn unique(&mut self, text: &str) -> String {
+        let mut name = text.to_owned();
+        for number in 2.. {
+            if self.ids.insert(name.clone()) {
+                break;
+            }
+            name = format!("{text}-{number}");
+        }
+        name
+    }
+}
+
+/// Returns a short id for a resource.
+fn short_name(spec: &ResourceSpec) -> String {
+    let text = match &spec.kind {
+        ResourceKind::Address(address) => format!("ip-{}", address.ip),
+        ResourceKind::Filesystem { directory, .. } => format!("fs-{}", directory.trim_matches('/')),
+        ResourceKind::Script => spec.agent.rsplit(':').next().unwrap_or(&spec.agent).to_owned(),
+    };
+    text.chars()
+        .map(|character| if character.is_ascii_alphanumeric() || character == '.' { character } else { '-' })
+        .collect()
+}

@@ -1,0 +1,81 @@
+//! Checks, hooks, providers and probe ports in crm syntax, and the translation of haresources.
+
+use crate::machine::Machine;
+use hearth_config::{Config, Level, Parsed, Sources, parse, to_crm};
+
+fn read(ha_cf: &str, haresources: &str, crm: Option<&str>) -> Parsed {
+    let sources = Sources {
+        directory: "etc".into(),
+        ha_cf: Some(format!("node alpha beta\nbcast eth0\nauto_failback off\n{ha_cf}\n")),
+        haresources: Some(format!("{haresources}\n")),
+        crm: crm.map(Into::into),
+        authkeys: Some("auth 1\n1 sha256 of-our-own\n".into()),
+        authkeys_mode: Some(0o600),
+        ..Sources::default()
+    };
+    parse(&sources, &Machine)
+}
+
+fn config(parsed: Parsed) -> Config {
+    parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.complaints))
+}
+
+/// Harm: the converted group no longer follows its service, or no longer tells the provider about a move.
+#[test]
+fn the_translation_of_a_line_keeps_its_checks_hooks_and_providers() {
+    let line = "alpha name::shop 192.0.2.8/24/eth0 assigned::/bin/true::a=b check::http://[::1]:80/::ok probe::61000 \
+                needs::process:haproxy needs::carrier:eth0 prefers::/bin/true::\"x\" notify::/bin/true::one";
+    let old = config(read("rise 3 needs", line, None));
+    let new = config(read("rise 3 needs", "", Some(&to_crm(&old))));
+
+    assert_eq!(new.resources.groups[0].id.as_str(), "shop");
+    assert!(old.graph.checks().values().eq(new.graph.checks().values()));
+    assert!(old.hooks.values().eq(new.hooks.values()));
+    assert!(old.addressing.probes.keys().eq(new.addressing.probes.keys()));
+    assert!(old.addressing.providers.values().eq(new.addressing.providers.values()));
+    let members = |config: &Config| {
+        config.resources.resources().map(|(_, it)| (it.is_check(), it.address().cloned())).collect::<Vec<_>>()
+    };
+    assert_eq!(members(&old), members(&new));
+    assert_eq!(old.resources.groups[0].resources[1].args, new.resources.groups[0].resources[1].args);
+}
+
+#[test]
+fn an_anycast_line_is_named() {
+    assert!(
+        to_crm(&config(read("", "everybody 192.0.2.54/32/lo", None))).contains("# 192.0.2.54: an `everybody` line")
+    );
+}
+
+#[test]
+fn an_extension_that_could_not_take_effect_is_refused() {
+    for (crm, words) in [
+        ("primitive a Dummy meta hearth-needs=process:x\nclone c a", "not supported in a clone"),
+        ("primitive a Dummy\nrsc_defaults hearth-needs=process:x", "not supported in `rsc_defaults`"),
+        ("primitive a Dummy meta hearth-assigned=/bin/true", "no virtual IP"),
+        ("primitive a Dummy meta hearth-notify=relative", "full path"),
+        ("primitive a ocf:hearth:check params tset=true", "exactly one parameter"),
+    ] {
+        let complaints = read("", "", Some(crm)).complaints;
+        assert!(
+            complaints.iter().any(|it| it.level == Level::Error && it.title.contains(words)),
+            "{crm}: {complaints:#?}"
+        );
+    }
+}
+
+/// Harm: the third node of a cluster is expected to carry on alone, and stops everything.
+#[test]
+fn no_quorum_policy_ignore_is_a_warning_with_three_nodes() {
+    let crm = Some("primitive a Dummy\nproperty no-quorum-policy=ignore");
+    let warns =
+        |ha_cf| read(ha_cf, "", crm).complaints.iter().any(|it| it.level == Level::Warning && it.code == "no-effect");
+    assert_eq!((warns(""), warns("node gamma")), (false, true));
+}
+
+/// Harm: ha.cf refuses the name that every command and the status use.
+#[test]
+fn ha_cf_accepts_the_alias_of_a_group() {
+    let config = config(read("monitor 3 shop", "alpha name::shop 192.0.2.8/24/eth0 check::true", None));
+    assert!(config.resources.resources().all(|(_, it)| it.monitor == Some(std::time::Duration::from_secs(3))));
+}

@@ -1,0 +1,59 @@
+//! Publishes the starts that cannot proceed on this node, so that every node shows the group as blocked, with the cause.
+
+use super::Resources;
+use crate::cluster::Cluster;
+use hearth_cib::Record;
+use hearth_types::{GroupSpec, ResourceId, Timestamp};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The prefix of the node attribute for a group. Its value is the cause.
+const PREFIX: &str = "start-blocked::";
+/// How long a start must be held up before it counts as blocked. Shorter waits are part of an ordinary failover.
+const BLOCKED_AFTER: Duration = Duration::from_secs(3);
+/// The most groups that one node publishes, because the cluster state holds only a few thousand attributes.
+const GROUPS_MAX: usize = 32;
+/// The most characters of a cause.
+const CAUSE_MAX: usize = 240;
+
+/// Returns why the owner of a group cannot start it.
+pub(crate) fn start_blocker<'a>(record: &'a Record, group: &GroupSpec) -> Option<&'a str> {
+    record.attribute(&record.assignments.get(&group.id)?.node, &format!("{PREFIX}{}", group.id))
+}
+
+impl Resources {
+    pub(crate) fn set_start_blocked(&mut self, resource: &ResourceId, is_blocked: bool, now: Timestamp) {
+        if is_blocked {
+            self.blocked_since.entry(resource.clone()).or_insert(now);
+        } else {
+            self.blocked_since.remove(resource);
+        }
+    }
+
+    /// Returns when the next start will count as blocked.
+    pub(crate) fn blocked_deadline(&self, now: Timestamp) -> Option<Timestamp> {
+        self.blocked_since.values().map(|since| *since + BLOCKED_AFTER).filter(|at| *at > now).min()
+    }
+
+    /// Keeps this node's attributes equal to its blocked starts.
+    pub(crate) fn publish_blocked_starts(&mut self, cluster: &Cluster, record: &Record, now: Timestamp) {
+        self.blocked_since.retain(|id, _| record.spec(id).is_some());
+        let stored = record.attributes.of_run(cluster.local()).filter(|name| name.starts_with(PREFIX));
+        let mut values: BTreeMap<String, Option<String>> = stored.map(|name| (name.to_owned(), None)).collect();
+
+        // The members of a group wait for each other, so the first one has the cause.
+        let due = self.blocked_since.iter().filter(|(_, since)| now >= **since + BLOCKED_AFTER);
+        let mut places: Vec<_> =
+            due.filter_map(|(id, _)| Some((record.model.place(id)?, self.waiting.get(id)?))).collect();
+        places.sort_unstable();
+        places.dedup_by_key(|((group, _), _)| *group);
+        for ((group, _), cause) in places.into_iter().take(GROUPS_MAX) {
+            let name = format!("{PREFIX}{}", record.model.groups[group].id);
+            values.insert(name, Some(cause.chars().take(CAUSE_MAX).collect()));
+        }
+
+        for (name, value) in values {
+            self.attributes.set_local(cluster, now, &name, value);
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! The `CRM_meta_notify_*` variables, which tell an agent what the instances of its clone are doing.
+
+use crate::cluster::Cluster;
+use hearth_cib::{Record, ResourceState};
+use hearth_types::{NodeName, OpAction, ResourceId, copy_name, plain_name, promoted_name};
+
+/// The instance of a clone on one node.
+pub(super) struct Instance<'a> {
+    pub(super) node: &'a NodeName,
+    pub(super) is_active: bool,
+    is_promoted: bool,
+}
+
+/// An operation on one instance, with the facts that tell which operations will follow it.
+pub(super) struct Transition<'a> {
+    /// The node of the instance.
+    pub(super) node: &'a NodeName,
+    /// `start`, `stop`, `promote` or `demote`.
+    pub(super) operation: &'static str,
+    /// The instance should be running when the transition is complete.
+    pub(super) is_wanted: bool,
+    /// The instance has failed, so it will stop.
+    pub(super) has_failed: bool,
+    /// The instance will be promoted again after its recovery.
+    pub(super) keeps_role: bool,
+    /// The node whose demotion began a switchover.
+    pub(super) demoted: Option<&'a NodeName>,
+}
+
+/// Returns the OCF name of an operation on an instance or a promoted role.
+pub(super) fn operation(resource: &ResourceId, action: OpAction) -> &'static str {
+    match (plain_name(resource.as_str()).1, action) {
+        (true, OpAction::Start) => "promote",
+        (true, _) => "demote",
+        (false, OpAction::Start) => "start",
+        (false, _) => "stop",
+    }
+}
+
+fn is_active(record: &Record, id: &ResourceId, node: &NodeName) -> bool {
+    use ResourceState::{Blocked, Failed, Stale, Started};
+    record.flag(id, node).is_some()
+        && matches!(record.states.get(&(id.clone(), node.clone())), Some(Started | Stale | Failed | Blocked))
+}
+
+/// Returns the instances of a primitive, in the order of the nodes. An instance on a silent node counts as inactive.
+pub(super) fn instances<'a>(cluster: &Cluster, record: &'a Record, of: &str) -> Vec<Instance<'a>> {
+    let roles = (0..).map(|number| ResourceId::from(promoted_name(of, number)));
+    let roles: Vec<ResourceId> = roles.take_while(|id| record.model.resource(id).is_some()).collect();
+    let instance = |node: &'a NodeName| {
+        let id = ResourceId::from(copy_name(of, node.as_str()));
+        record.model.resource(&id)?;
+        let is_alive = node == cluster.local() || cluster.members().is_alive(node);
+        let runs = |id: &ResourceId| is_alive && is_active(record, id, node);
+        Some(Instance { node, is_active: runs(&id), is_promoted: roles.iter().any(runs) })
+    };
+    record.node_order.iter().filter_map(instance).collect()
+}
+
+/// Returns the node and the primitive of each notified instance that counts as stopped in `current` because its node was lost.
+pub(super) fn implied_stops<'a>(
+    previous: &'a Record,
+    current: &'a Record,
+) -> impl Iterator<Item = (&'a NodeName, &'a str)> {
+    let was_lost = |node: &&NodeName| !previous.is_admitted(node) || !current.is_admitted(node);
+    previous.node_order.iter().filter(was_lost).flat_map(move |node| {
+        let stopped = previous.active_on(node).filter(move |id| current.flag(id, node).is_none());
+        let specs = stopped.filter(move |id| is_active(previous, id, node)).filter_map(|id| previous.spec(id));
+        specs.filter(|spec| spec.is_notified() && !spec.is_right()).map(move |spec| (node, spec.primitive()))
+    })
+}
+
+impl Transition<'_> {
+    /// Returns true if `operation` on the acting node belongs to this transition. Databases recognise a recovery by these lists.
+    fn includes(&self, operation: &str) -> bool {
+        match (self.operation, operation) {
+            ("stop", "start") => self.is_wanted,
+            ("demote", "stop") => self.has_failed || !self.is_wanted,
+            ("demote", "start") => self.has_failed && self.is_wanted,
+            ("demote", "promote") => self.has_failed && self.is_wanted && self.keeps_role,
+            (own, other) => own == other,
+        }
+    }
+
+    /// Returns the variables as `NAME=VALUE`. As in Pacemaker, the roles are those before the transition.
+    pub(super) fn variables(&self, of: &str, instances: &[Instance<'_>]) -> Vec<String> {
+        let is_running = |node: &&NodeName| instances.iter().any(|it| it.node == *node && it.is_active);
+        let demoted = self.demoted.filter(|_| self.operation == "promote").filter(is_running);
+        let was_active =
+            |it: &Instance<'_>| if it.node == self.node { self.operation != "start" } else { it.is_active };
+        let was_promoted = |it: &Instance<'_>| match self.operation {
+            "promote" if it.node == self.node => demoted == Some(it.node),
+            "demote" if it.node == self.node => true,
+            _ => was_active(it) && (it.is_promoted || demoted == Some(it.node)),
+        };
+
+        let mut variables = Vec::new();
+        let mut add_list = |name: &str, contains: &dyn Fn(&Instance<'_>) -> bool| {
+            let listed = instances.iter().enumerate().filter(|(_, it)| contains(it));
+            let (ids, nodes): (Vec<String>, Vec<String>) =
+                listed.map(|(number, it)| (format!("{of}:{number}"), it.node.to_string())).unzip();
+            for (kind, values) in [("resource", ids), ("uname", nodes)] {
+                // Agents recognise an empty list by a blank.
+                let values = if values.is_empty() { " ".to_owned() } else { values.join(" ") };
+                variables.push(format!("CRM_meta_notify_{name}_{kind}={values}"));
+            }
+        };
+        for operation in ["start", "stop", "promote", "demote"] {
+            add_list(operation, &|it| {
+                (it.node == self.node && self.includes(operation))
+                    || (operation == "demote" && demoted == Some(it.node))
+            });
+        }
+        for name in ["master", "promoted"] {
+            add_list(name, &was_promoted);
+        }
+        for name in ["slave", "unpromoted"] {
+            add_list(name, &|it| was_active(it) && !was_promoted(it));
+        }
+        add_list("active", &was_active);
+        add_list("inactive", &|it| !was_active(it));
+        variables
+    }
+}

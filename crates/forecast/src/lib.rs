@@ -1,0 +1,202 @@
+//! Predicts what the loss of each node would do to each group.
+//!
+//! The crate has no rules of its own. It gives the takeover rule the evidence that a power loss would produce, applies the
+//! resulting entries to a copy of the cluster state, and asks the planner where the groups would go. `hearth status` does this for
+//! the live cluster state, and `hearth check` for a [`Preview`] of a healthy cluster.
+#![no_std]
+#![forbid(unsafe_code)]
+
+extern crate alloc;
+
+mod preview;
+mod readiness;
+mod risk;
+mod summary;
+mod takeover;
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::string::ToString;
+use alloc::vec;
+use alloc::vec::Vec;
+use hearth_cib::Record;
+use hearth_config::ClusterConfig;
+use hearth_control::LossView;
+use hearth_scheduler::{Alive, Blocker, Destination, confined_groups, destinations};
+use hearth_types::{GroupId, GroupSpec, NodeName};
+
+pub use preview::Preview;
+pub use readiness::{CANNOT_FENCE, CANNOT_LOCK, Watchdog, cannot_fence_value};
+pub use risk::Risk;
+pub use summary::protection;
+pub use takeover::policy;
+
+use takeover::Takeover;
+
+/// The inputs of a forecast.
+#[derive(Clone, Copy)]
+pub struct Facts<'a> {
+    /// ha.cf.
+    pub settings: &'a ClusterConfig,
+    /// The cluster state, which includes what each node has reported about ping nodes, checks, agents and fence devices.
+    pub record: &'a Record,
+    /// The planner's other inputs.
+    pub view: &'a Alive,
+    /// The watchdog that each node has armed.
+    pub watchdogs: &'a BTreeMap<NodeName, Watchdog>,
+}
+
+/// The effect of the loss of one node on one group.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Loss {
+    /// The node that is lost.
+    pub node: NodeName,
+    /// The node that the planner would choose.
+    pub successor: Option<NodeName>,
+    /// Why the group would be down or impaired; `None` if it would fail over.
+    pub risk: Option<Risk>,
+}
+
+/// The effects of the loss of each node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Forecast {
+    /// For each group, in the order of the model, the losses that would move or stop it. The loss of its own node is first.
+    pub groups: Vec<Vec<Loss>>,
+}
+
+impl Loss {
+    /// Returns the loss as the status shows it. `record` supplies the remedy.
+    pub fn view(&self, record: &Record, group: &GroupSpec) -> LossView {
+        LossView {
+            node: self.node.to_string(),
+            successor: self.successor.as_ref().map(ToString::to_string),
+            reason: self.risk.as_ref().map(|risk| risk.reason(&self.node)),
+            remedy: self.risk.as_ref().and_then(|risk| risk.remedy(record, group, &self.node)),
+            is_configured: self.risk.as_ref().is_some_and(Risk::is_configured),
+        }
+    }
+}
+
+impl Forecast {
+    /// Returns each risk with the index of its group and its loss.
+    pub fn risks(&self) -> impl Iterator<Item = (usize, &Loss, &Risk)> {
+        let losses = self.groups.iter().enumerate().flat_map(|(at, losses)| losses.iter().map(move |loss| (at, loss)));
+        losses.filter_map(|(at, loss)| Some((at, loss, loss.risk.as_ref()?)))
+    }
+}
+
+impl Facts<'_> {
+    /// Computes the forecast for the groups that have a node. It costs one placement for each node that runs anything.
+    pub fn forecast(&self) -> Forecast {
+        let record = self.record;
+        let mut groups = vec![Vec::new(); record.model.groups.len()];
+        for node in record.node_order.iter().filter(|node| record.is_admitted(node) && self.view.alive.contains(*node))
+        {
+            for (at, loss) in self.losses(node) {
+                let is_owner = self.owner(&record.model.groups[at]) == Some(node);
+                let position = if is_owner { 0 } else { groups[at].len() };
+                groups[at].insert(position, loss);
+            }
+        }
+        Forecast { groups }
+    }
+
+    fn owner(&self, group: &GroupSpec) -> Option<&NodeName> {
+        self.record.assignments.get(&group.id).map(|assignment| &assignment.node)
+    }
+
+    /// Returns the groups that the loss of a node would affect, by their indices.
+    fn losses(&self, lost: &NodeName) -> Vec<(usize, Loss)> {
+        let groups = &self.record.model.groups;
+        let running = || groups.iter().enumerate().filter(|(_, group)| self.owner(group).is_some());
+        let loss = |successor: Option<NodeName>, risk: Option<Risk>| Loss { node: lost.clone(), successor, risk };
+        let (after, held_by) = match self.takeover(lost) {
+            Takeover::Halts(risk) => return running().map(|(at, _)| (at, loss(None, Some(risk.clone())))).collect(),
+            Takeover::Continues { after, held_by } => (after, held_by),
+        };
+        if running().all(|(_, group)| self.owner(group) != Some(lost)) {
+            return Vec::new();
+        }
+
+        let mut view = self.view.clone();
+        view.alive.remove(lost);
+        let is_held = |group: &GroupSpec, node: &NodeName| match &after {
+            Some(after) => self.owner(group) == Some(lost) && after.check_exclusive(group, node).is_err(),
+            None => true,
+        };
+        let all = destinations(&takeover::confirmed_off(self.record, lost), &view, is_held);
+        let mut outcome = Outcome { facts: self, lost, destinations: &all, held_by, confined: None };
+
+        // A clone survives as long as one instance in the same role does.
+        let is_served = |(_, it): &(&GroupSpec, &Destination)| it.members > 0;
+        let served: BTreeSet<_> =
+            groups.iter().zip(&all).filter(is_served).filter_map(|it| it.0.clone_role()).collect();
+        let mut losses = Vec::new();
+        for (at, group) in running() {
+            let Destination { node, members, .. } = &all[at];
+            let is_whole = *members >= self.record.included_members(group).len();
+            let is_covered = *members == 0 && group.clone_role().is_some_and(|role| served.contains(&role));
+            if !is_covered && (node.as_ref() != self.owner(group) || !is_whole) {
+                losses.push((at, loss(node.clone(), outcome.risk(at, groups.len()))));
+            }
+        }
+        losses
+    }
+}
+
+/// The planner's result for the loss of one node.
+struct Outcome<'a> {
+    facts: &'a Facts<'a>,
+    lost: &'a NodeName,
+    destinations: &'a [Destination],
+    /// Why resources of the lost node may not start elsewhere.
+    held_by: Risk,
+    /// The groups that the configuration ties to the lost node, once they are needed.
+    confined: Option<BTreeSet<GroupId>>,
+}
+
+impl Outcome<'_> {
+    /// Returns the risk of the group at `at`. `depth` bounds the chain of predecessors, because orders may form a cycle.
+    fn risk(&mut self, at: usize, depth: usize) -> Option<Risk> {
+        let Facts { record, view, .. } = *self.facts;
+        let (group, Destination { node, members, blocker }) = (&record.model.groups[at], &self.destinations[at]);
+        let is_whole = *members >= record.included_members(group).len();
+        match blocker {
+            Some(Blocker::Held) => return Some(self.held_by.clone()),
+            Some(Blocker::Unmanaged) => return Some(Risk::Unmanaged),
+            Some(Blocker::Predecessor(first)) => {
+                let position = record.model.position(first).filter(|_| depth > 0);
+                let runs = position.filter(|at| self.facts.owner(&record.model.groups[*at]).is_some());
+                if let Some(risk) = runs.and_then(|at| self.risk(at, depth - 1)) {
+                    return Some(risk);
+                }
+            }
+            None if is_whole => return node.as_ref().and_then(|node| self.ping_risk(node)),
+            _ => {}
+        }
+
+        let confined = self.confined.get_or_insert_with(|| confined_groups(record, view, self.lost));
+        Some(match blocker {
+            _ if !is_whole && confined.contains(&group.id) => Risk::Confined,
+            Some(Blocker::Unscored(_) | Blocker::Constraints) if self.awaits_election() => Risk::AgentElects,
+            Some(Blocker::Unscored(node)) => Risk::Unscored { node: node.clone() },
+            Some(Blocker::Obstacle(node, text)) => Risk::UnfitStandby { node: node.clone(), text: text.clone() },
+            _ => Risk::Constraints,
+        })
+    }
+
+    /// Returns a risk if the successor reaches fewer ping nodes than the lost node, because clients may not reach it either.
+    fn ping_risk(&self, successor: &NodeName) -> Option<Risk> {
+        let pings = |node: &NodeName| self.facts.record.nodes.get(node).map_or((0, 0), |known| known.pings);
+        let (reached, total) = pings(successor);
+        (total > 0 && reached < pings(self.lost).0).then(|| Risk::FewPings { node: successor.clone(), reached, total })
+    }
+
+    /// Returns true if MariaDB would have no primary yet. Its agent scores the replicas only after the primary has gone.
+    fn awaits_election(&self) -> bool {
+        let mut groups = self.facts.record.model.groups.iter().zip(self.destinations);
+        groups.any(|(group, destination)| {
+            matches!(destination.blocker, Some(Blocker::Unscored(_)))
+                && group.resources[0].agent == "ocf:heartbeat:mariadb"
+        })
+    }
+}

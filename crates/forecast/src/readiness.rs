@@ -1,0 +1,37 @@
+//! What only a node itself can know about its readiness to take over.
+//!
+//! Each node publishes these faults as attributes, so that every node computes the same forecast. Their names and values are a
+//! stored format.
+
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use hearth_cib::{ATTRIBUTE_BYTES, Record};
+use hearth_types::NodeName;
+
+/// The attribute of a node whose fence devices fail. Its value is the affected nodes or `*`, a colon, and one failing device.
+pub const CANNOT_FENCE: &str = "cannot-fence";
+/// The attribute of a node that cannot use the disk of `tiebreaker disk`.
+pub const CANNOT_LOCK: &str = "cannot-lock-disk";
+
+/// The kind of an armed watchdog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Watchdog {
+    /// Its timeout proves that the node has been reset.
+    Hardware,
+    /// softdog, which proves nothing (R-LEASE-7).
+    Software,
+}
+
+/// Returns the value of [`CANNOT_FENCE`]. It omits the device's error, which may contain a password.
+pub fn cannot_fence_value(targets: &[&NodeName], device: &str) -> String {
+    let names: Vec<&str> = targets.iter().map(|node| node.as_str()).collect();
+    let value = format!("{}: {device}", names.join(" "));
+    if value.len() <= ATTRIBUTE_BYTES { value } else { format!("*: {device}") }
+}
+
+/// Returns the failing device that keeps `user` from fencing `target`.
+pub(crate) fn failing_device<'a>(record: &'a Record, user: &NodeName, target: &NodeName) -> Option<&'a str> {
+    let (targets, device) = record.attribute(user, CANNOT_FENCE)?.split_once(": ")?;
+    targets.split(' ').any(|name| name == "*" || name == target.as_str()).then_some(device)
+}

@@ -1,0 +1,124 @@
+//! The reasons why a group would not survive the loss of a node, and their remedies.
+
+use alloc::format;
+use alloc::string::String;
+use hearth_cib::Record;
+use hearth_types::{GroupSpec, NodeName, OpAction};
+
+/// Why a group would be down or impaired after the loss of a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs, reason = "`node` is the surviving node that each variant is about")]
+pub enum Risk {
+    /// The cluster has no other node.
+    SingleNode,
+    /// The configuration allows the group on no other node.
+    Confined,
+    /// `unfenced_takeover no` leaves the takeover to an operator.
+    Manual,
+    /// Neither a fence device nor a hardware watchdog is configured, and the group needs proof that its node is off.
+    NoProof,
+    /// No heartbeat path reveals the lost node's address, so its file systems wait.
+    UnknownAddress,
+    /// The configuration gives a node no device for fencing the lost one.
+    NoFenceDevice { node: NodeName },
+    /// The agent chooses the next primary only after the failure.
+    AgentElects,
+    /// The last check of a fence device has failed.
+    FenceDeviceFails { node: NodeName, device: String },
+    /// The watchdog that would prove the loss is not armed.
+    WatchdogUnarmed,
+    /// Too few voters would be left.
+    NoQuorum,
+    /// A node reaches too few ping nodes for the tiebreaker, or fewer than the lost node.
+    FewPings { node: NodeName, reached: u16, total: u16 },
+    /// A node cannot use the disk of the tiebreaker.
+    NoDiskLock { node: NodeName },
+    /// A node has an obstacle, in words that continue its name.
+    UnfitStandby { node: NodeName, text: String },
+    /// The agent on a node has not reported a promotion score that allows a promotion.
+    Unscored { node: NodeName },
+    /// The constraints would allow another node if it were healthy.
+    Constraints,
+    /// The group is unmanaged or in maintenance.
+    Unmanaged,
+}
+
+impl Risk {
+    /// Returns true if the risk follows from the configuration alone. It is then the operator's choice, and `hearth check` shows it.
+    pub fn is_configured(&self) -> bool {
+        matches!(
+            self,
+            Risk::SingleNode
+                | Risk::Confined
+                | Risk::Manual
+                | Risk::NoProof
+                | Risk::UnknownAddress
+                | Risk::NoFenceDevice { .. }
+                | Risk::AgentElects
+        )
+    }
+
+    /// Describes the risk as a clause.
+    pub fn reason(&self, lost: &NodeName) -> String {
+        match self {
+            Risk::SingleNode => "there is no other node".into(),
+            Risk::Confined => "no other node is allowed to run it".into(),
+            Risk::Manual => "an operator must first confirm that the node is off (unfenced_takeover no)".into(),
+            Risk::NoProof => "only an operator could confirm that the node is off".into(),
+            Risk::UnknownAddress => {
+                "no heartbeat path uses a network, so nothing can test whether the node is off".into()
+            }
+            Risk::NoFenceDevice { node } => format!("{node} has no fence device for {lost}"),
+            Risk::AgentElects => "Hearth cannot tell whether the agent will then elect a new primary".into(),
+            Risk::FenceDeviceFails { node, device } => format!("the fence device {device} does not work on {node}"),
+            Risk::WatchdogUnarmed => format!("the watchdog of {lost} is not armed"),
+            Risk::NoQuorum => "the cluster would lose quorum".into(),
+            Risk::FewPings { node, reached, total } => format!("{node} reaches only {reached} of {total} ping nodes"),
+            Risk::NoDiskLock { node } => format!("{node} cannot use the tiebreaker disk"),
+            Risk::UnfitStandby { node, text } => format!("{node} {text}"),
+            Risk::Unscored { node } => format!("the agent on {node} reports no promotion score of 0 or more"),
+            Risk::Constraints => "resources.crm allows it on no other node at the moment".into(),
+            Risk::Unmanaged => "it is unmanaged or in maintenance".into(),
+        }
+    }
+
+    /// Returns a sentence that says how to remove the risk, if that is known.
+    pub(crate) fn remedy(&self, record: &Record, group: &GroupSpec, lost: &NodeName) -> Option<String> {
+        Some(match self {
+            Risk::SingleNode | Risk::Confined | Risk::Manual | Risk::AgentElects | Risk::Unmanaged => return None,
+            Risk::NoProof => {
+                "Configure a fence device or a hardware watchdog, or declare its services `stateless`.".into()
+            }
+            Risk::UnknownAddress => "Add a heartbeat path over a network, or a fence device.".into(),
+            Risk::NoFenceDevice { .. } => "Configure one.".into(),
+            Risk::FenceDeviceFails { node, .. } => format!("Repair it, then run `hearth fence test {lost}` on {node}."),
+            Risk::WatchdogUnarmed => format!("`hearth status` on {lost} shows the error."),
+            Risk::NoQuorum => "Bring the other nodes back up.".into(),
+            Risk::FewPings { node, .. } => format!("Check the network of {node} and the `ping` lines of ha.cf."),
+            Risk::NoDiskLock { node } => format!("`hearth status` on {node} shows the error."),
+            Risk::UnfitStandby { node, .. } => return standby_remedy(record, group, node),
+            Risk::Unscored { node } => format!("Check the replication to {node}."),
+            Risk::Constraints => format!("`hearth why {}` shows what speaks against each node.", group.id),
+        })
+    }
+}
+
+/// Returns what makes a node available as a standby for a group again, if that is known.
+fn standby_remedy(record: &Record, group: &GroupSpec, node: &NodeName) -> Option<String> {
+    if record.overrides.standby.contains_key(node) {
+        return Some(format!("Run `hearth node online {node}` to bring it back."));
+    }
+    // A node that has rejoined with a failed disk cannot report that.
+    if record.is_admitted(node) && record.nodes.get(node).is_some_and(|known| !known.probed) {
+        return Some(format!("If this lasts, run `hearth status` on {node}: its state disk may be full or failing."));
+    }
+    let failed = |action| group.resources.iter().find(|it| record.failure_count(&it.id, node, action) > 0);
+    if let Some(resource) = failed(OpAction::Start).or_else(|| failed(OpAction::Monitor)) {
+        return Some(format!("Fix the cause, then run `hearth clear {}`.", resource.id));
+    }
+    let unable = |known: &hearth_cib::NodeRecord| group.resources.iter().find(|it| known.unservable.contains(&it.id));
+    Some(match record.nodes.get(node).and_then(unable)?.address() {
+        None => "Install it there.".into(),
+        Some(_) => format!("Check the cable and the switch port of {node}."),
+    })
+}

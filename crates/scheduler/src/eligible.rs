@@ -1,0 +1,164 @@
+//! The eligibility rule, which sorts the nodes that can run a group into tiers (R-TAKE-15).
+//!
+//! A better tier outweighs every score. The rule is the same for a line of haresources, a resource of resources.crm and a promoted
+//! role. Nodes that cannot run the group at all have an [`Obstacle`](crate::verdict::Obstacle) instead.
+
+use crate::Alive;
+use crate::verdict::check_results;
+use alloc::vec::Vec;
+use hearth_cib::{PlacementKind, Record, RequestedPlacement};
+use hearth_model::graph::{FAILBACK_ATTRIBUTE, NodeCheck};
+use hearth_types::{GroupSpec, Index, NodeName};
+
+/// The suitability of a node, apart from its score. A greater tier is better, and each field outweighs the later ones.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Tier {
+    /// A quarantine only keeps new groups away, so this is also true for the owner.
+    is_trusted: bool,
+    /// The number of ping nodes that it reaches (R-MEM-9).
+    pings: u16,
+    /// The newest move by an operator that allows the node.
+    moved: Option<Index>,
+    /// The number of `prefers::` checks that pass.
+    checks: usize,
+    /// False if a failback must wait until heartbeats pass on the node's service interface (R-MEM-7).
+    has_open_port: bool,
+    /// The newest requested placement of any kind that allows the node.
+    requested: Option<Index>,
+    /// False if a failback must wait for the time of `auto_failback on TIME`.
+    is_ready: bool,
+}
+
+/// Why a node is in a lower tier than another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Demotion {
+    Quarantined,
+    Pings {
+        reached: u16,
+        best: u16,
+    },
+    /// The requested placement with this index allows only the other node.
+    Request(Index),
+    Checks,
+    BlockedPort,
+    FailbackDelay,
+}
+
+impl Tier {
+    /// Returns the tier of a node for the instances of a clone. They are wanted on every node, so only a quarantine counts.
+    pub(crate) fn of_instance(view: &Alive, node: &NodeName, is_owner: bool) -> Tier {
+        Tier { is_trusted: is_owner || !view.quarantined.contains_key(node), ..Tier::default() }
+    }
+
+    /// Returns true if an operator or an adoption has asked for this node.
+    pub(crate) fn is_requested(self) -> bool {
+        self.requested.is_some()
+    }
+
+    /// Returns why this tier is below `other`, or `None` if it is not.
+    pub(crate) fn demotion(self, other: Tier) -> Option<Demotion> {
+        if self >= other {
+            None
+        } else if self.is_trusted != other.is_trusted {
+            Some(Demotion::Quarantined)
+        } else if self.pings != other.pings {
+            Some(Demotion::Pings { reached: self.pings, best: other.pings })
+        } else if self.moved != other.moved {
+            other.moved.map(Demotion::Request)
+        } else if self.checks != other.checks {
+            Some(Demotion::Checks)
+        } else if self.has_open_port != other.has_open_port {
+            Some(Demotion::BlockedPort)
+        } else if self.requested != other.requested {
+            other.requested.map(Demotion::Request)
+        } else {
+            Some(Demotion::FailbackDelay)
+        }
+    }
+}
+
+/// Returns false if all of these nodes are in the same tier for every group. This is the usual case.
+pub(crate) fn may_differ<'n>(record: &Record, view: &Alive, mut nodes: impl Iterator<Item = &'n NodeName>) -> bool {
+    let first = nodes.next().map(|node| pings(record, node));
+    nodes.any(|node| Some(pings(record, node)) != first)
+        || !record.placements.is_empty()
+        || !view.quarantined.is_empty()
+        || !view.blocked_ports.is_empty()
+        || !view.graph.checks().is_empty()
+        || view.graph.failback_delay().is_some()
+}
+
+fn pings(record: &Record, node: &NodeName) -> u16 {
+    record.nodes.get(node).map_or(0, |node| node.pings.0)
+}
+
+/// Evaluates nodes for groups that must run together.
+pub(crate) struct Eligibility<'a> {
+    record: &'a Record,
+    view: &'a Alive,
+    groups: &'a [&'a GroupSpec],
+    /// The nodes that have the groups and can keep them.
+    owners: &'a [&'a NodeName],
+    requests: Vec<&'a RequestedPlacement>,
+}
+
+impl<'a> Eligibility<'a> {
+    pub(crate) fn new(
+        record: &'a Record,
+        view: &'a Alive,
+        groups: &'a [&'a GroupSpec],
+        owners: &'a [&'a NodeName],
+    ) -> Eligibility<'a> {
+        let requests = groups.iter().filter_map(|group| record.placements.get(&group.id)).collect();
+        Eligibility { record, view, groups, owners, requests }
+    }
+
+    /// Returns the tier of a node.
+    ///
+    /// A blocked port and the failback delay only hold back a move that nothing else demands. They therefore count only if an
+    /// owner is equally good in everything that outweighs them.
+    pub(crate) fn tier(&self, node: &NodeName) -> Tier {
+        let mut tier = self.unconditional_tier(node);
+        if self.owners.contains(&node) {
+            return tier;
+        }
+
+        let owners = || self.owners.iter().map(|owner| self.unconditional_tier(owner));
+        if self.is_port_blocked(node) {
+            tier.has_open_port = !owners().any(|owner| Tier { requested: tier.requested, ..owner } == tier);
+        }
+        if self.is_failback_delayed(node) {
+            tier.is_ready = !owners().any(|owner| owner == tier);
+        }
+        tier
+    }
+
+    fn unconditional_tier(&self, node: &NodeName) -> Tier {
+        let is_owner = self.owners.contains(&node);
+        let allowing = || self.requests.iter().filter(|request| request.allows(node));
+        let results = self.groups.iter().flat_map(|group| check_results(self.record, self.view, (group, node), false));
+        Tier {
+            pings: pings(self.record, node),
+            moved: allowing().filter(|request| request.kind() == PlacementKind::Move).map(|it| it.index).max(),
+            // An unknown result must not evict a group, or a restart of the daemon would move it.
+            checks: results.filter(|(_, result)| result.unwrap_or(is_owner)).count(),
+            has_open_port: true,
+            requested: allowing().map(|request| request.index).max(),
+            is_ready: true,
+            ..Tier::of_instance(self.view, node, is_owner)
+        }
+    }
+
+    /// A drill does not wait for the port, because the group has just been running there.
+    fn is_port_blocked(&self, node: &NodeName) -> bool {
+        let ports = &self.view.blocked_ports;
+        !ports.is_empty()
+            && self.groups.iter().any(|group| ports.contains(&(group.id.clone(), node.clone())))
+            && !self.requests.iter().any(|request| request.kind() == PlacementKind::DrillReturn)
+    }
+
+    fn is_failback_delayed(&self, node: &NodeName) -> bool {
+        self.view.graph.failback_delay().is_some()
+            && NodeCheck::result(self.record.attribute(node, FAILBACK_ATTRIBUTE)) != Some(true)
+    }
+}

@@ -1,0 +1,123 @@
+//! Resolves the names that operators write, in files and in commands, to groups and resources.
+
+use crate::plain_name;
+use alloc::vec::Vec;
+
+/// How closely a name matches an id. An earlier variant is closer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Match {
+    /// The name is the id, or the alias of a group.
+    Exact,
+    /// The id is an instance or a promoted role of the named clone or primitive.
+    Instance,
+    /// The name differs only in case.
+    Case,
+    /// The name is one of the words that `::` separates, a systemd unit or OCF agent without its class, or a bare IP address.
+    Word,
+    /// The name is a part of the id between separators, so that `10.0.0.5` never means 10.0.0.50.
+    Part,
+}
+
+impl Match {
+    /// Returns how closely `name` matches `id`, if it does.
+    pub fn of(id: &str, name: &str) -> Option<Match> {
+        if id == name {
+            Some(Match::Exact)
+        } else if plain_name(id).0 == name {
+            Some(Match::Instance)
+        } else if id.eq_ignore_ascii_case(name) {
+            Some(Match::Case)
+        } else if is_word(id, name) {
+            Some(Match::Word)
+        } else {
+            is_part(id, name).then_some(Match::Part)
+        }
+    }
+
+    /// Returns how closely `name` matches a group, which may have an alias.
+    pub fn of_group(id: &str, alias: Option<&str>, name: &str) -> Option<Match> {
+        if alias.is_some_and(|alias| alias.eq_ignore_ascii_case(name)) {
+            Some(Match::Exact)
+        } else {
+            Match::of(id, name)
+        }
+    }
+}
+
+/// Returns the items that match most closely, in their order, with that match.
+pub fn closest<T>(items: impl IntoIterator<Item = (T, Option<Match>)>) -> Option<(Match, Vec<T>)> {
+    let matching: Vec<(T, Match)> = items.into_iter().filter_map(|(item, found)| Some((item, found?))).collect();
+    let best = matching.iter().map(|(_, found)| *found).min()?;
+    Some((best, matching.into_iter().filter(|(_, found)| *found == best).map(|(item, _)| item).collect()))
+}
+
+fn is_word(id: &str, name: &str) -> bool {
+    let agent = id.split("::").next().unwrap_or(id);
+    let unit = agent.strip_prefix("systemd:");
+    let ocf = agent.strip_prefix("ocf:").and_then(|rest| rest.rsplit(':').next());
+    let address = id.strip_prefix("IPaddr::").or(id.strip_prefix("IPaddr2::")).or(id.strip_prefix("IPv6addr::"));
+    let address = address.unwrap_or(id).split('/').next().filter(|it| it.parse::<core::net::IpAddr>().is_ok());
+    let short = [unit, unit.and_then(|unit| unit.strip_suffix(".service")), ocf, address];
+    id.split("::").chain(short.into_iter().flatten()).any(|word| word.eq_ignore_ascii_case(name))
+}
+
+/// Returns true if `part` occurs in `whole` with a word boundary on both sides.
+fn is_part(whole: &str, part: &str) -> bool {
+    let (whole, part) = (whole.to_ascii_lowercase(), part.to_ascii_lowercase());
+    let of_a_word = |c: char| c.is_alphanumeric() || c == '.';
+    let parted = |left: Option<char>, right: Option<char>| {
+        left.zip(right).is_none_or(|(left, right)| !(of_a_word(left) && of_a_word(right)))
+    };
+    let found = |(at, _): (usize, &str)| {
+        let (before, behind) = (&whole[..at], &whole[at + part.len()..]);
+        parted(before.chars().next_back(), part.chars().next())
+            && parted(part.chars().next_back(), behind.chars().next())
+    };
+    !part.is_empty() && whole.match_indices(&part).any(found)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Match, closest, is_part, is_word};
+
+    #[test]
+    fn a_short_name_beats_a_part_of_another_name() {
+        let ids =
+            ["systemd:nginx-exporter", "systemd:nginx.service", "10.0.0.50/24/eth0", "ocf:heartbeat:pgsql::port=1"];
+        let find = |name| closest(ids.map(|id| (id, Match::of(id, name))));
+        assert_eq!(find("nginx"), Some((Match::Word, [ids[1]].into())));
+        assert_eq!(find("10.0.0.50"), Some((Match::Word, [ids[2]].into())));
+        assert_eq!(find("pgsql"), Some((Match::Word, [ids[3]].into())));
+        assert_eq!(find("systemd"), Some((Match::Part, ids[..2].into())));
+        assert_eq!(find("ngin"), None);
+    }
+
+    /// Harm: `hearth takeover 10.0.0.5` moves 10.0.0.50.
+    #[test]
+    fn a_part_of_a_name_ends_where_a_word_ends() {
+        for (whole, part) in [
+            ("10.0.0.50/24/eth0", "10.0.0.50"),
+            ("10.0.0.50/24/eth0", "10.0.0.50/24"),
+            ("Filesystem::/dev/sdb1::/srv::ext4", "/srv"),
+            ("Filesystem::/dev/sdb1::/srv::ext4", "filesystem"),
+            ("Filesystem::/dev/sdb1::/srv::ext4", "sdb1"),
+            ("Filesystem::/dev/sdb1::/srv::ext4", "/dev/sdb1"),
+            ("IPv6addr::fd00::50/64/eth0", "fd00::50"),
+            ("web-server", "web"),
+        ] {
+            assert!(is_part(whole, part), "{part} in {whole}");
+        }
+        for (whole, part) in [
+            ("10.0.0.50/24/eth0", "10.0.0.5"),
+            ("10.0.0.50/24/eth0", "0.0.50"),
+            ("10.0.0.50/24/eth0", "10.0.0"),
+            ("IPv6addr::fd00::50/64/eth0", "fd00::5"),
+            ("webserver", "web"),
+            ("web", ""),
+        ] {
+            assert!(!is_part(whole, part), "{part} in {whole}");
+        }
+        assert!(is_word("Filesystem::/dev/sdb1::/srv::ext4", "/srv"));
+        assert!(!is_word("Filesystem::/dev/sdb1::/srv/data::ext4", "/srv"));
+    }
+}
