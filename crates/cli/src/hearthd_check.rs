@@ -1,6 +1,6 @@
 //! Whether hearthd would run a file of crm syntax. The answer comes from the parser behind `hearth check`.
 
-use hearth_config::{Complaint, Environment, FileKind, InterfaceFacts, Level, Sources, is_built_in, parse};
+use hearth_config::{Complaint, Config, Environment, FileKind, InterfaceFacts, Level, Sources, is_built_in, parse};
 use hearth_types::{AgentClass, GroupSpec};
 use std::net::IpAddr;
 
@@ -27,7 +27,9 @@ impl Environment for CompleteNode<'_> {
     }
 
     fn script(&self, name: &str) -> Option<(AgentClass, String)> {
-        (!is_built_in(name)).then(|| (AgentClass::Heartbeat, name.to_owned()))
+        // A script with one of these names would replace the word of haresources.
+        let is_keyword = ["assigned", "check", "name", "needs", "notify", "prefers", "probe"].contains(&name);
+        (!is_built_in(name) && !is_keyword).then(|| (AgentClass::Heartbeat, name.to_owned()))
     }
 
     fn scripts(&self) -> Vec<String> {
@@ -64,16 +66,28 @@ pub(crate) struct Verdict {
     pub(crate) groups: Option<Vec<GroupSpec>>,
 }
 
+/// Returns the configuration that these files give on a node that has everything installed, or `None` if they have an error.
+pub(crate) fn config_of(file: impl Fn(FileKind) -> Option<String>) -> Option<Config> {
+    let ha_cf = file(FileKind::HaCf)?;
+    let first_node = ha_cf.lines().find_map(|line| line.strip_prefix("node ")?.split_whitespace().next())?.to_owned();
+    let sources = Sources {
+        ha_cf: Some(ha_cf),
+        haresources: file(FileKind::Haresources),
+        crm: file(FileKind::Crm),
+        ..with_key()
+    };
+    parse(&sources, &CompleteNode { name: &first_node }).config
+}
+
+fn with_key() -> Sources {
+    let authkeys = Some("auth 1\n1 sha256 a-key-that-signs-nothing\n".to_owned());
+    Sources { authkeys, authkeys_mode: Some(0o600), ..Sources::default() }
+}
+
 /// Checks a resources.crm for a cluster of these nodes.
 pub(crate) fn check(text: &str, nodes: &[String]) -> Verdict {
     let node_line = format!("node {}\n", nodes.join(" "));
-    let sources = Sources {
-        ha_cf: Some(format!("{node_line}bcast eth0\n")),
-        authkeys: Some("auth 1\n1 sha256 a-key-that-signs-nothing\n".to_owned()),
-        authkeys_mode: Some(0o600),
-        crm: Some(text.to_owned()),
-        ..Sources::default()
-    };
+    let sources = Sources { ha_cf: Some(format!("{node_line}bcast eth0\n")), crm: Some(text.to_owned()), ..with_key() };
     let node = CompleteNode { name: nodes.first().map_or("", String::as_str) };
     let objection = |it: Complaint| match (it.file, it.level) {
         (FileKind::Crm, level) if level == Level::Error || it.blocks_changes() || it.code == "not-yet" => Some(it),

@@ -42,15 +42,15 @@ pub(crate) fn is_important(event: &TimelineEvent) -> bool {
 
 /// Returns true if the subject of an event is a group, rather than the resource with the same id.
 pub(crate) fn is_about_group(event: &TimelineEvent) -> bool {
-    event.name.starts_with("group-")
+    event.name.starts_with("group-") || event.name == "move-ended"
 }
 
-/// Returns the text of an event. An event about a group uses the group's name instead of its id.
+/// Returns the text of an event. An earlier release wrote the id of a group, which is replaced with its name.
 pub(crate) fn event_text(status: &Status, event: &TimelineEvent) -> String {
     let text = crate::timeline::sentence(event);
     match status.groups.iter().find(|group| is_about_group(event) && group.id == event.subject) {
-        Some(group) => text.replacen(&group.id, group.label(), 1),
-        None => text,
+        Some(group) if !text.contains(group.label()) => text.replacen(&group.id, group.label(), 1),
+        _ => text,
     }
 }
 

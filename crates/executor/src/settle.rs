@@ -205,6 +205,11 @@ impl Executor {
         if survey.probing {
             return Hindrance::passing("Hearth is still probing the resources on this node");
         }
+        // An adoption can assign a second role to a node. The agent has only one instance to promote.
+        let is_rival = |role: &Local| role.spec.id != *id && (role.holds() || role.is_changing());
+        if it.spec.is_right() && self.roles_of(it).any(is_rival) {
+            return Hindrance::passing("the instance on this node already has a promoted role");
+        }
         if let Some(old) = self.predecessor(&it.spec) {
             return Hindrance::passing(format!("it is waiting for {old} to stop"));
         }

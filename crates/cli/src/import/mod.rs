@@ -90,6 +90,12 @@ pub(crate) fn run(command: &ImportCommand) -> Result<Exit, Trouble> {
     }
     write_out(&translation.report_text(options.verbose))?;
     translation.require_complete()?;
+    let file =
+        |kind: hearth_config::FileKind| Some(translation.files.iter().find(|it| it.name == kind.name())?.text.clone());
+    if let Some(config) = crate::hearthd_check::config_of(file) {
+        let forecast = crate::check::forecast::Forecast::new(&config).protection();
+        write_out(&format!("With these files:\n  {}\n\n", crate::page::clean(&forecast)))?;
+    }
     if let Some(directory) = &options.output {
         write_files(directory, translation.files)?;
         let directory = directory.display();

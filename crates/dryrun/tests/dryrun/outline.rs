@@ -59,3 +59,30 @@ fn the_stored_graph_equals_the_local_one() {
     let config = host::parse(&PASTED.replace("alert ", "# ")).config.expect("a valid file");
     assert_eq!(*AgreedGraph::compile(config.source.clone()).graph(), config.graph);
 }
+
+/// Removes the members that have their default value, so that a new optional field does not change the sample.
+fn without_defaults(value: &mut Value) {
+    match value {
+        Value::Object(members) => {
+            members.values_mut().for_each(without_defaults);
+            let is_empty =
+                |it: &Value| it.as_array().is_some_and(Vec::is_empty) || it.as_object().is_some_and(|it| it.is_empty());
+            members.retain(|_, member| !member.is_null() && !is_empty(member));
+        }
+        Value::Array(items) => items.iter_mut().for_each(without_defaults),
+        _ => {}
+    }
+}
+
+/// Every node parses the outline in the cluster state, so its grammar is part of the protocol. Never regenerate the sample.
+///
+/// Harm: after an upgrade, two nodes read different constraints from the same cluster state.
+#[test]
+fn a_stored_outline_keeps_its_meaning() {
+    let text = include_str!("stored/outline.crm");
+    let errors: Vec<_> = read(text).1.into_iter().filter(|it| it.level > hearth_crm::Level::Warning).collect();
+    assert_eq!(errors, []);
+    let mut value = meaning(text);
+    without_defaults(&mut value);
+    assert_eq!(value["with_devices"], serde_json::from_str::<Value>(include_str!("stored/outline.json")).unwrap());
+}
