@@ -149,7 +149,8 @@ pub(crate) fn json_lines(events: &[TimelineEvent]) -> Result<String, Trouble> {
 /// Returns the text of an event, preceded by its subject if the text does not name that.
 pub(crate) fn sentence(event: &TimelineEvent) -> String {
     // Events about the whole cluster have the subject `record`, and those about a group may call it by its alias.
-    let named = matches!(&*event.subject, "" | "record") || is_about_group(event) || event.text.contains(&event.subject);
+    let named =
+        matches!(&*event.subject, "" | "record") || is_about_group(event) || event.text.contains(&event.subject);
     if named { event.text.clone() } else { format!("{}: {}", event.subject, event.text) }
 }
 

@@ -203,6 +203,17 @@ pub(crate) struct Missing<'a> {
 /// The first `running` members need only the predecessors that they may not run without. The others have yet to start, and
 /// also wait for predecessors that are about to start.
 pub(crate) fn missing<'a>(target: &'a Target, targets: &Targets, running: usize) -> Option<Missing<'a>> {
+    missing_except(target, targets, running, |_, _| false)
+}
+
+/// Does the same, but a running member does not miss a predecessor for which `is_excused` holds. It receives the group and the
+/// number of its members that are needed.
+pub(crate) fn missing_except<'a>(
+    target: &'a Target,
+    targets: &Targets,
+    running: usize,
+    is_excused: impl Fn(&GroupId, usize) -> bool,
+) -> Option<Missing<'a>> {
     let is_unmet = |after: &&After| {
         let starts = after.from >= running;
         let is_up = |(group, needs): &(GroupId, usize)| {
@@ -211,7 +222,7 @@ pub(crate) fn missing<'a>(target: &'a Target, targets: &Targets, running: usize)
         let comes =
             |(group, needs): &(GroupId, usize)| targets.get(group).is_some_and(|target| target.members >= *needs);
         let counts = after.propagates || (starts && (after.is_strict || after.any.iter().any(comes)));
-        counts && !after.any.iter().any(is_up)
+        counts && !after.any.iter().any(is_up) && (starts || !after.any.iter().any(|it| is_excused(&it.0, it.1)))
     };
     let after = target.after.iter().filter(is_unmet).min_by_key(|after| after.from)?;
     after.any.first().map(|(group, _)| Missing { group, from: after.from })

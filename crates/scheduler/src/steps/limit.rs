@@ -2,12 +2,14 @@
 
 use super::Planner;
 use crate::Cause;
-use crate::targets::{Target, has_limits, missing};
+use crate::management::management;
+use crate::targets::{Target, has_limits, missing_except};
 use crate::verdict::General;
 use alloc::format;
 use alloc::string::String;
 use hearth_cib::Entry;
-use hearth_types::{GroupSpec, NodeName, ResourceSpec};
+use hearth_model::graph::Management;
+use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec};
 
 /// How much of a group should be running now.
 pub(super) struct Extent {
@@ -34,7 +36,9 @@ impl Planner<'_> {
 
     /// Returns the members that are enabled, are placed and have their predecessors.
     fn runnable_extent(&self, group: &GroupSpec, target: &Target) -> Extent {
-        let (members, lacking) = (target.members, missing(target, &self.targets, self.included(group)));
+        let is_local = |first: &GroupId, needs| self.is_recovering_beside(group, first, needs);
+        let (members, lacking) =
+            (target.members, missing_except(target, &self.targets, self.included(group), is_local));
         if let Some(lacking) = lacking.filter(|lacking| lacking.from <= members && lacking.from < group.resources.len())
         {
             return Extent { members: lacking.from, reason: Some(format!("{} must run before it", lacking.group)) };
@@ -49,6 +53,18 @@ impl Planner<'_> {
             ),
         };
         Extent { members, reason: group.resources.get(members).map(reason) }
+    }
+
+    /// Returns true if `first` stays on the node of `group`, and nothing keeps its first `needs` members from starting there.
+    ///
+    /// That node restarts both groups in order by itself. A limit would arrive after it has done so, and stop `group` once more.
+    fn is_recovering_beside(&self, group: &GroupSpec, first: &GroupId, needs: usize) -> bool {
+        let node_of = |id: &GroupId| self.record.assignments.get(id).map(|assignment| &assignment.node);
+        let Some((spec, target)) = self.record.model.group(first).zip(self.targets.get(first)) else { return false };
+        node_of(first).is_some_and(|node| node_of(&group.id) == Some(node) && target.node.as_ref() == Some(node))
+            && management(&self.record, self.view, spec) == Management::Managed
+            && self.included(spec) >= needs
+            && self.runnable_extent(spec, target).members >= needs
     }
 
     fn disabled_reason(&self, member: &ResourceSpec) -> Option<String> {

@@ -6,23 +6,15 @@ use crate::swarm::found::with_story;
 use hearth_sim::crm;
 use hearth_sim::swarm::{draw, judge};
 
-const EARLY_START: &str = "a dependent starts before its predecessor's state is reported, and is then stopped again";
-
 /// Seeds of `crm::draw`, each with the fault that it shows.
-const CRM_FAILURES: [(u64, &str); 14] = [
+const CRM_FAILURES: [(u64, &str); 8] = [
     (124, "when maintenance ends, the stops of an optional order begin together"),
-    (150, EARLY_START),
     (179, "the dependent of an unmanaged clone stops when the predecessor of that clone restarts"),
     (195, "an optional order of stops is not kept while the nodes shut down one after the other"),
     (205, "two adopted primaries are demoted, and before their dependent has stopped"),
     (217, "a primary is demoted when its colocated dependent becomes unmanaged"),
     (230, "a clone stops although its predecessor keeps running because of a node in maintenance"),
-    (238, EARLY_START),
-    (260, EARLY_START),
     (262, "a group does not start after an interleaved clone that can run on only one node"),
-    (263, EARLY_START),
-    (318, EARLY_START),
-    (322, EARLY_START),
     (338, "when a clone is managed again, its dependent starts before the promotion, and is restarted"),
 ];
 
