@@ -91,6 +91,8 @@ pub(crate) fn check(text: &str, nodes: &[String]) -> Verdict {
     let node = CompleteNode { name: nodes.first().map_or("", String::as_str) };
     let objection = |it: Complaint| match (it.file, it.level) {
         (FileKind::Crm, level) if level == Level::Error || it.blocks_changes() || it.code == "not-yet" => Some(it),
+        // Without resources in this file, hearthd needs the other one.
+        (FileKind::Haresources, Level::Error) => Some(Complaint { span: None, ..it }),
         (FileKind::HaCf, Level::Error) if it.span.as_ref()?.end < node_line.len() => {
             Some(Complaint { span: None, ..it })
         }

@@ -213,6 +213,13 @@ fn spec(
     let params: Vec<Param> = member.params.iter().map(|(name, value)| param(format!("{name}={value}"))).collect();
     let mut spec = match name_of(&member.agent).as_str() {
         extensions::CHECK_AGENT => extensions::service_check(member, clone.is_some(), reader)?,
+        path if path.starts_with('/') => {
+            let help = "link the script into /etc/init.d on every node, and write `lsb:NAME`";
+            reader.report.push(
+                error("no-resource", word.span, format!("`{path}`: an agent cannot be given by its path")).help(help),
+            );
+            return None;
+        }
         agent => reader.build(&word, agent, "", &params, clone)?,
     };
     if spec.class == AgentClass::Native {
