@@ -165,6 +165,7 @@ impl Main {
                             ToMain::GivesUp(ips) => self.agent.give_up_soon(&ips),
                             ToMain::Duties(duties) => self.addresses.on_duties(&self.config, *duties),
                             ToMain::HoldsResources(holds) => self.suspend.set_inhibited(holds),
+                            ToMain::StateChanged => self.askers.happened(),
                             ToMain::LastWords(what, done) => {
                                 tracing::error!("resetting this machine now: {what} has not stopped");
                                 self.history.sync(done);

@@ -23,6 +23,8 @@ pub(crate) enum ToMain {
     Duties(Box<AddressDuties>),
     /// Whether a resource may be active on this node. Sent at each change.
     HoldsResources(bool),
+    /// The cluster state has changed without an event, for example by an attribute of another node. An alert may follow.
+    StateChanged,
     /// The machine is about to reset itself, for it cannot stop these: logs it, and then drops the end of a channel.
     LastWords(String, mpsc::Sender<()>),
 }

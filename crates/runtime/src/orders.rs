@@ -45,7 +45,11 @@ fn noted(order: &ToMain) -> Option<&Draft> {
             Output::Volatile { text } => Some(text),
             _ => None,
         },
-        ToMain::GivesUp(_) | ToMain::Duties(_) | ToMain::HoldsResources(_) | ToMain::LastWords(..) => None,
+        ToMain::GivesUp(_)
+        | ToMain::Duties(_)
+        | ToMain::HoldsResources(_)
+        | ToMain::StateChanged
+        | ToMain::LastWords(..) => None,
     }
 }
 

@@ -286,12 +286,16 @@ impl Groups<'_> {
         if unit.meta(&self.model.defaults).ordered == Some(true) {
             self.start_one_by_one(&instances, targets);
         }
-        // Whoever has the right where it should be keeps it.
-        let here = |right: &GroupId| self.node_of(right).filter(|at| place.promoted.contains(at));
-        let kept: Vec<usize> = rights.iter().filter_map(here).collect();
-        let mut free = place.promoted.iter().filter(|at| !kept.contains(at));
-        for right in &rights {
-            let target = self.on_node(unit, right, here(right).or_else(|| free.next().copied()), ALL);
+        // A role stays on a node that should have one. An adoption can put two on one node, and then the first stays.
+        let mut free = place.promoted.clone();
+        let mut keep = |right: &GroupId| {
+            let node = self.node_of(right)?;
+            Some(free.remove(free.iter().position(|at| *at == node)?))
+        };
+        let kept: Vec<Option<usize>> = rights.iter().map(&mut keep).collect();
+        let mut free = free.into_iter();
+        for (right, kept) in rights.iter().zip(kept) {
+            let target = self.on_node(unit, right, kept.or_else(|| free.next()), ALL);
             targets.insert(
                 right.clone(),
                 Target { scores: place.scores.clone(), has_roles, instances: instances.clone(), ..target },

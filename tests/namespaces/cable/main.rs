@@ -30,6 +30,7 @@ mod drill;
 mod fence;
 mod figures;
 mod flood;
+mod forecast;
 mod freeze;
 mod full_disk;
 mod groups;

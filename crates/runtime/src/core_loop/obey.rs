@@ -29,7 +29,13 @@ impl Loop {
             recorder.before(now, controller);
             input.clone()
         });
+        let applied = controller.record().map(|record| record.applied);
         controller.handle(now, input, &mut out);
+        let has_event = || out.iter().any(|output| matches!(output, Output::Event(_)));
+        if controller.record().map(|record| record.applied) != applied && !has_event() {
+            // Fails only when the main thread has ended, which ends the daemon.
+            let _ = self.core.orders.send(ToMain::StateChanged);
+        }
         if let Some(Err(violation)) = self.invariants.as_mut().map(|checker| checker.check(controller, &out)) {
             // Later reports would only repeat the first.
             self.invariants = None;
