@@ -1,6 +1,8 @@
 //! The integration tests of `hearth-dryrun`.
 
 mod host;
+#[path = "../../../sim/tests/sim/seeds.rs"]
+mod seeds;
 
 mod dry_run;
 mod options;

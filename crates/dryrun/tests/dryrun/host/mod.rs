@@ -45,8 +45,12 @@ impl Environment for Host {
 
 /// Parses a resources.crm for the nodes a and b.
 pub fn parse(crm: &str) -> Parsed {
+    parse_for("a b", crm)
+}
+
+pub fn parse_for(nodes: &str, crm: &str) -> Parsed {
     let sources = Sources {
-        ha_cf: Some("node a b\nbcast eth0\n".into()),
+        ha_cf: Some(format!("node {nodes}\nbcast eth0\n")),
         authkeys: Some("auth 1\n1 sha256 only-for-this-dry-run\n".into()),
         authkeys_mode: Some(0o600),
         crm: Some(crm.into()),

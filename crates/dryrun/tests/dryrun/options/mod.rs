@@ -1,6 +1,7 @@
 //! Every row of the option table does what it claims, judged by a dry run of the daemon's planner and executors.
 
 mod cib;
+mod combined;
 mod examples;
 mod placement_examples;
 
