@@ -25,6 +25,7 @@ mod concerned;
 mod configure;
 mod digest;
 mod duplicates;
+mod edits;
 mod entry;
 mod graph;
 mod invariants;

@@ -168,7 +168,12 @@ impl Record {
             let old = before.group(&id);
             let members = old.into_iter().flat_map(|group| &group.resources);
             let heir = members.filter_map(|member| self.model.resource(&member.id)).map(|(group, _)| &group.id).next();
-            let heir = self.model.group(&id).map(|group| &group.id).or(heir).cloned();
+            let edited = || {
+                let mut members =
+                    old.filter(|_| self.wire_version >= crate::edits::EDITS_KEEP_ORDERS_FROM)?.resources.iter();
+                Some(&self.model.resource(&members.find_map(|it| self.model.edited(before, it))?.id)?.0.id)
+            };
+            let heir = self.model.group(&id).map(|group| &group.id).or(heir).or_else(edited).cloned();
             if let Some(heir) = heir {
                 self.maintenance.groups.entry(heir).or_insert(order);
             }

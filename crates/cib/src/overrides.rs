@@ -1,5 +1,6 @@
 //! Operator overrides: nodes in standby, and resources that are disabled or being restarted.
 
+use crate::edits::EDITS_KEEP_ORDERS_FROM;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -87,7 +88,8 @@ impl Record {
         Ok(())
     }
 
-    /// Adapts the overrides to a new model. A member that is added to a group that was disabled as a whole is disabled too.
+    /// Adapts the overrides to a new model. An edited resource stays disabled, and a member that is added to a group that was
+    /// disabled as a whole is disabled too.
     pub(crate) fn carry_overrides(&mut self, before: &Model) {
         if self.overrides.is_empty() {
             return;
@@ -101,6 +103,14 @@ impl Record {
             let Some(by) = users.and_then(|users| users.first().copied()).map(String::from) else { continue };
             let added = group.resources.iter().filter(|member| before.resource(&member.id).is_none());
             self.overrides.disabled.extend(added.map(|member| (member.primitive().into(), by.clone())));
+        }
+        if self.wire_version >= EDITS_KEEP_ORDERS_FROM {
+            let heir = |(_, old): (_, &ResourceSpec)| {
+                let by = self.overrides.disabled_by(old)?;
+                Some((self.model.edited(before, old)?.primitive().into(), by.into()))
+            };
+            let inherited: Vec<(String, String)> = before.resources().filter_map(heir).collect();
+            self.overrides.disabled.extend(inherited);
         }
         self.drop_obsolete_overrides();
     }

@@ -422,7 +422,7 @@ impl<'a> Reader<'a> {
             return Some(AgentClass::Heartbeat);
         }
         let (before, behind) = agent.split_once([':', '=']).unwrap_or((agent, ""));
-        let is_keyword = ["check", "needs", "prefers", "notify", "assigned", "probe"].contains(&before);
+        let is_keyword = ["check", "name", "needs", "prefers", "notify", "assigned", "probe"].contains(&before);
         if !behind.is_empty() && (NATIVE.contains(&before) || is_keyword || exists(before)) {
             let title = format!("`{before}` must be separated from its arguments by `::`");
             let fix = if is_keyword { format!("{before}::{behind}") } else { agent.replace(['=', ':'], "::") };

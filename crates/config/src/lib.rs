@@ -135,6 +135,10 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     }
     let mut secret = Report::new(FileKind::Authkeys);
     let keys = authkeys::parse(sources, &mut secret);
+    // A line with an error defines nothing, so a name in ha.cf may be right although it is unknown.
+    if [&resources, &devices].iter().flat_map(|report| &report.complaints).any(|it| it.level == Level::Error) {
+        main.complaints.retain(|complaint| complaint.code != "unknown-resource");
+    }
     let reports = [main, resources, devices, secret];
     let mut complaints: alloc::vec::Vec<Complaint> = reports.into_iter().flat_map(Report::finish).collect();
     secret::hide(sources, &mut complaints);

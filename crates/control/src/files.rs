@@ -131,7 +131,7 @@ pub struct FileCheck {
     pub needs_restart: Vec<String>,
     /// Newer changes in the cluster that this node's files have missed, and that these files would undo.
     pub undone: Vec<String>,
-    /// New resources whose agent is missing here, and for which a running resource would be stopped. `None` on a witness.
+    /// New resources that could not start here, and for which a running resource would be stopped. `None` on a witness.
     pub missing: Option<Vec<String>>,
     /// The new checks of `needs::` that fail here, each with the reason.
     pub failing_checks: BTreeMap<String, String>,

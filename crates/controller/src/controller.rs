@@ -59,7 +59,7 @@ impl Controller {
         objections(&self.node.lease, &self.node.cluster, now, config)
     }
 
-    /// Compares `config` with the resources that the cluster runs. `lacking` lists its resources whose agent is missing here.
+    /// Compares `config` with the resources that the cluster runs. `lacking` lists its resources that could not start here.
     pub fn review(&self, config: &Config, lacking: &BTreeSet<ResourceId>) -> Review {
         review(&self.node.cluster, config, lacking)
     }

@@ -2,7 +2,7 @@
 //! demoted, and again when that is done. Nothing waits for that once the right to keep things has ended (R-LEASE-5).
 
 use alloc::vec::Vec;
-use hearth_types::{OpAction, OpOutcome, OpResult, ResourceId, ResourceSpec, copy_name, plain_name};
+use hearth_types::{OpAction, OpOutcome, OpResult, ResourceId};
 use serde::{Deserialize, Serialize};
 
 use crate::local::{Local, Running};
@@ -41,29 +41,6 @@ impl Executor {
         self.touch(id);
         if let Some(word) = self.resources.get_mut(id).and_then(|it| it.word.as_mut()) {
             word.is_heard |= word.action == action;
-        }
-    }
-
-    /// Returns the id that the same service has on this node after a primitive has become a clone, or the reverse.
-    fn other_id(&self, spec: &ResourceSpec) -> Option<ResourceId> {
-        let name = plain_name(spec.id.as_str()).0;
-        match spec.is_copy() {
-            true if spec.is_right() || spec.is_copy_of_another(self.local.as_str()) => None,
-            true => Some(name.into()),
-            false => Some(copy_name(spec.id.as_str(), self.local.as_str()).into()),
-        }
-    }
-
-    /// Returns the removed resource that still holds the service of `spec`. The agent cannot tell the two apart, so the new one
-    /// must neither adopt the service nor start before the old one has stopped it.
-    pub(crate) fn predecessor(&self, spec: &ResourceSpec) -> Option<ResourceId> {
-        self.other_id(spec).filter(|id| self.resources.get(id).is_some_and(|it| !it.in_model && it.holds()))
-    }
-
-    /// Re-evaluates the resource that may be waiting for its [`Executor::predecessor`] `stopped`.
-    pub(crate) fn touch_successor(&mut self, stopped: &ResourceSpec) {
-        if let Some(id) = self.other_id(stopped) {
-            self.touch(&id);
         }
     }
 

@@ -25,7 +25,7 @@ impl Executor {
         let Some(op) = self.resources.get_mut(&id).and_then(|it| it.op.take()) else { return };
         self.tell_done(&id, &op, &result, out);
         match op.action {
-            OpAction::Probe if result.outcome == OpOutcome::Ok && self.predecessor(&op.spec).is_some() => {
+            OpAction::Probe if result.outcome == OpOutcome::Ok && self.lookalike(&id).is_some() => {
                 self.probed(now, &id, &op, OpOutcome::NotRunning, out);
             }
             OpAction::Probe => {
@@ -39,7 +39,7 @@ impl Executor {
                 self.fail_copy_of_role(&id, op.action, &result.outcome);
             }
             OpAction::Stop => {
-                self.touch_successor(&op.spec);
+                self.touch_successors(&op.spec);
                 self.stop_ended(now, &id, &op, &result, out);
             }
             OpAction::Monitor => {

@@ -41,6 +41,7 @@ mod node_checks;
 mod outbox;
 mod peers;
 mod remote;
+mod replacement;
 mod roles;
 mod settle;
 mod started;

@@ -153,6 +153,9 @@ pub(crate) struct Local {
     /// It was found running although Hearth did not start it, and `multiple-active` is set.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sighting: Option<Sighting>,
+    /// The resources that were removed by the change that added this one, and that were active on this node.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub replaces: Vec<ResourceId>,
 }
 
 /// Returns true for a value that need not be stored.
@@ -198,6 +201,7 @@ impl Local {
             operations: Operations::default(),
             monitors_due: Vec::new(),
             is_undermined: false,
+            replaces: Vec::new(),
             effect: Effect::None,
             is_stalled: false,
             reload_failed: false,

@@ -210,7 +210,7 @@ impl Executor {
         if it.spec.is_right() && self.roles_of(it).any(is_rival) {
             return Hindrance::passing("the instance on this node already has a promoted role");
         }
-        if let Some(old) = self.predecessor(&it.spec) {
+        if let Some(old) = self.predecessor(it) {
             return Hindrance::passing(format!("it is waiting for {old} to stop"));
         }
         if let Some(wait) = self.blocker(it, Action::Start, survey) {

@@ -15,7 +15,8 @@ mod summary;
 mod takeover;
 
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::ToString;
+use alloc::format;
+use alloc::string::{String, ToString};
 use alloc::vec;
 use alloc::vec::Vec;
 use hearth_cib::Record;
@@ -82,6 +83,22 @@ impl Forecast {
         let losses = self.groups.iter().enumerate().flat_map(|(at, losses)| losses.iter().map(move |loss| (at, loss)));
         losses.filter_map(|(at, loss)| Some((at, loss, loss.risk.as_ref()?)))
     }
+}
+
+/// Returns the groups of a node that would have no node if it handed them over, because of an obstacle on the others. Each comes with
+/// that obstacle. Unlike the loss of a node, a handover needs no fencing and costs no vote.
+pub fn stranded_without<'a>(record: &'a Record, view: &Alive, node: &NodeName) -> Vec<(&'a GroupSpec, String)> {
+    let mut view = view.clone();
+    view.alive.remove(node);
+    let all = destinations(&takeover::confirmed_off(record, node), &view, |_, _| false);
+    let stranded = |(group, destination): (&'a GroupSpec, Destination)| {
+        let is_owner = record.assignments.get(&group.id).is_some_and(|assignment| assignment.node == *node);
+        match destination.blocker.filter(|_| is_owner && !group.is_copy() && destination.members == 0)? {
+            Blocker::Obstacle(other, text) => Some((group, format!("{other} {text}"))),
+            _ => None,
+        }
+    };
+    record.model.groups.iter().zip(all).filter_map(stranded).collect()
 }
 
 impl Facts<'_> {

@@ -1,5 +1,6 @@
 //! A reload under way: the three files are read beside everything else, then used or refused whole.
 
+mod fitness;
 mod job;
 
 pub(crate) use job::{Edit, Job, Outcome};
@@ -9,7 +10,6 @@ use crate::files::{self, NOT_STARTED};
 use crate::log::Opened;
 use crate::media::{self, Ready};
 use crate::messages::{MayReload, News, Post, Reloaded};
-use crate::network::missing_agents;
 use crate::self_fence::Trigger;
 use crate::setup::{DaemonError, Folders, evaluated, parsed, ring, sources};
 use crate::signers::keys_gone;
@@ -50,7 +50,7 @@ pub(crate) struct Fresh {
     pub(crate) check: FileCheck,
     /// The effects on the cluster's resources.
     pub(crate) review: Review,
-    /// The resources whose agent is not installed here.
+    /// The resources that could not start here.
     lacking: BTreeSet<ResourceId>,
     precedence: Precedence,
     pub(crate) log: Opened,
@@ -88,6 +88,9 @@ impl Fresh {
                 format!("the `node` lines of ha.cf cannot be changed for {}: edit them by hand", change.node());
             return Err(DaemonError::Configuration(format!("{reason} on every node, then run `hearth reload`")));
         }
+        if let Some(objection) = fitness::lost_path(old, &config, &system).filter(|_| is_unchecked) {
+            return Err(DaemonError::Configuration(objection));
+        }
         check.needs_restart = reload_refusals(old, &config);
         // Nodes with a new name do not recognise those with the old one, so they cannot be restarted in turn.
         let is_renamed = (&old.cluster.name, &old.cluster.local) != (&config.cluster.name, &config.cluster.local);
@@ -106,7 +109,8 @@ impl Fresh {
             Ok((ring, log, ports, gate.map_err(|error| format!("`gate yes`: {error}"))?, trigger))
         };
         let (ring, log, ports, gate, trigger) = open().map_err(DaemonError::Configuration)?;
-        let (lacking, precedence, review) = (missing_agents(&config, &system), job.precedence(), Review::default());
+        let (lacking, precedence, review) =
+            (fitness::unstartable(&config, &system), job.precedence(), Review::default());
         Ok(Fresh { write, sources, config, check, review, lacking, precedence, log, ring, ports, gate, trigger })
     }
 
@@ -137,7 +141,7 @@ impl Fresh {
         })?;
         let (fresh, job) = opened.map_err(|error| failed(&error))?;
         let mut fresh = fresh?;
-        if matches!(job.edit, Some(Edit::Check(_))) {
+        if matches!(job.edit, Some(Edit::Check(_))) || (job.edit.is_none() && !job.force) {
             fresh.check.failing_checks = try_new_checks(&graph, &anycast, &fresh.config, &folders).await;
         }
         let (answer, answered) = tokio::sync::oneshot::channel();
@@ -149,7 +153,7 @@ impl Fresh {
         fresh.check.missing = (!is_witness).then_some(missing);
         (fresh.check.undone, fresh.check.is_current) = (fresh.review.undone.clone(), fresh.review.is_current);
         fresh.review.is_stale &= fresh.precedence == Precedence::UnlessOutdated;
-        let refusals = job.refusals(&fresh.check.objections, &fresh.review);
+        let refusals = job.refusals(&fresh.check, &fresh.review);
         if !refusals.is_empty() {
             return Err(DaemonError::Configuration(refusals.join("\n")));
         }

@@ -59,10 +59,10 @@ pub fn configuration(folders: &Folders, node: Option<&str>) -> Result<(Config, S
     parsed(&sources(folders, node)?, folders)
 }
 
-/// The files of a folder as text.
+/// Reads the configuration files, after completing an installation that was interrupted.
 pub(crate) fn sources(folders: &Folders, node: Option<&str>) -> Result<Sources, DaemonError> {
-    let mut sources =
-        files::read(&folders.config).map_err(|error| DaemonError::Complaints(format!("error: {error}\n")))?;
+    let read = files::complete_replacement(&folders.config).and_then(|()| files::read(&folders.config));
+    let mut sources = read.map_err(|error| DaemonError::Complaints(format!("error: {error}\n")))?;
     if let Some(node) = node {
         sources.nodeinfo = Some(node.to_owned());
     }

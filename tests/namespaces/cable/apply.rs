@@ -213,3 +213,85 @@ fn keys_and_passwords_travel_unseen() {
         assert!(!contains(&bytes, "correct-horse") && !contains(&bytes, new.split_whitespace().last().unwrap()));
     }
 }
+
+/// Serves one "port" with its second argument, fails to start with `bad`, and takes a moment to stop.
+const SERVER: &str = "#!/bin/sh\ncase $2 in\n\
+    start) [ $1 != bad ] && [ ! -e /mnt/ha.d/port ] && echo $1 >/mnt/ha.d/port;;\n\
+    stop) sleep 0.3; rm -f /mnt/ha.d/port;;\n\
+    status) [ -e /mnt/ha.d/port ] && echo running || { echo stopped; exit 3; };;\nesac\n";
+
+fn with_server() -> Bench {
+    let haresources = "a name::shop 10.77.0.50/24/eth0 server::one\n".into();
+    let files = Files { haresources, scripts: vec![("server".into(), SERVER.into())], ..Files::default() };
+    Bench::cold(files, crate::bench::UDP).warm()
+}
+
+/// Harm: the probe takes the old instance for the new one, or the new one finds its port in use.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_replacement_starts_after_the_old_resource_has_stopped() {
+    let bench = with_server();
+    edit(&bench, "a", "haresources", |text| text.replace("::one", "::two"));
+    run(&bench, "a", &["apply", "--yes"], 0);
+    assert_eq!(file(&bench, "a", "port"), "two\n");
+    bench.wait("a", "nothing has failed", |status| status.health == "ok" && status.failures.is_empty());
+}
+
+/// Harm: a wrong argument leaves the service down until somebody finds the previous files.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_change_that_takes_a_running_group_down_is_reverted() {
+    let bench = with_server();
+    edit(&bench, "a", "haresources", |text| text + SECOND);
+    run(&bench, "a", &["apply", "--yes"], 0);
+    let good = file(&bench, "a", "haresources");
+
+    edit(&bench, "a", "haresources", |text| text.replace("::one", "::bad"));
+    assert!(run(&bench, "a", &["apply", "--yes"], 2).contains("Version 3 was reverted"));
+    assert_eq!([file(&bench, "a", "haresources"), file(&bench, "b", "haresources")], [good.clone(), good]);
+    await_groups(&bench, "b", 2);
+
+    // A rollback undoes the last change that is still in force.
+    run(&bench, "b", &["rollback", "--yes"], 0);
+    await_groups(&bench, "b", 1);
+    run(&bench, "b", &["rollback", "3", "--yes", "--no-revert"], 2);
+    assert!(file(&bench, "a", "haresources").contains("::bad"));
+}
+
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_typo_that_would_stop_a_service_or_drop_a_heartbeat_path_is_refused() {
+    let (bench, since) = (with_server(), now());
+    for (name, right, wrong, words) in [
+        ("haresources", "/eth0", "/eht0", "interface of 10.77.0.50/24/eht0"),
+        ("haresources", "::one", "::one check::is_redy", "of check::is_redy"),
+        ("haresources", "::one", "::one needs::process:nothing", "needs::process:nothing fails"),
+        ("ha.cf", "eth1", "eht1", "no interface eht1"),
+        ("ha.cf", "keepalive", "wire_version 6\nkeepalive", "never returns to an older one"),
+    ] {
+        let good = file(&bench, "a", name);
+        edit(&bench, "a", name, |text| text.replace(right, wrong));
+        let refusal = run(&bench, "a", &["apply", "--yes"], 6);
+        assert!(refusal.contains(words), "{refusal}");
+        assert!(!bench.cluster.hearth("a", &["reload"]).unwrap().status.success(), "{wrong}");
+        edit(&bench, "a", name, |_| good);
+    }
+    assert_undisturbed(&bench, since);
+}
+
+/// Harm: a database starts while an operator is working on its data, because one of its arguments was edited.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn an_edit_keeps_a_stop_and_does_not_end_maintenance() {
+    let bench = with_server();
+    run(&bench, "a", &["resource", "stop", "server"], 0);
+    edit(&bench, "a", "haresources", |text| text.replace("::one", "::two"));
+    run(&bench, "a", &["apply", "--yes"], 0);
+    bench.wait("b", "it stays disabled", |it| it.resources.iter().any(|it| it.id == "server::two" && it.disabled));
+    run(&bench, "a", &["resource", "start", "server"], 0);
+
+    run(&bench, "a", &["maintenance", "on"], 0);
+    edit(&bench, "a", "haresources", |text| text.replace("server::two", ""));
+    assert!(run(&bench, "a", &["apply", "--yes"], 6).contains("running in maintenance"));
+    assert_eq!(file(&bench, "a", "port"), "two\n");
+}

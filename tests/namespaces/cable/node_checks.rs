@@ -61,6 +61,7 @@ fn the_address_follows_a_required_check() {
     let began = set(&bench, "b", "sick", true);
     await_summary(&bench, "a", "There is no standby: b fails the check needs::test");
     assert!(!bench.cluster.hearth("a", &["standby"]).unwrap().status.success());
+    assert!(!bench.cluster.hearth("a", &["node", "standby"]).unwrap().status.success());
     set(&bench, "b", "sick", false);
     await_summary(&bench, "a", "every node is online");
 

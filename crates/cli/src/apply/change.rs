@@ -32,10 +32,16 @@ pub(super) struct Change {
     pub(super) comment: String,
     /// The files that the cluster is running, and the node that they are from.
     pub(super) before: (String, ConfigFiles),
+    /// The files that each online node is running.
+    running: Vec<(String, ConfigFiles)>,
     pub(super) bridge: Option<Bridge>,
     /// The changes that take effect only after a restart of hearthd.
     pub(super) restart_reasons: Vec<String>,
     pub(super) plan: Plan,
+    /// The previous files are restored if a group that was running fails.
+    pub(super) may_revert: bool,
+    /// Why the change would be refused, which a dry run reports after its diff.
+    conflict: Option<String>,
     diff: String,
     failover: Vec<String>,
     notes: Vec<String>,
@@ -60,10 +66,16 @@ pub(super) fn run(cluster: &Cluster<'_>, goal: Goal, options: &ChangeOptions) ->
     if !options.json {
         write_out(&change.text())?;
     }
+    if let Some(conflict) = &change.conflict {
+        return Err(Trouble::new(Exit::Configuration, conflict).help("apply or undo them, or add --force"));
+    }
     let mut installed = None;
     if !options.dry_run {
         if !options.yes && !confirmed(true)? {
             return Err(Trouble::new(Exit::False, "not confirmed: nothing was changed").help("in a script, add --yes"));
+        }
+        if !options.yes {
+            require_unchanged(cluster, &change)?;
         }
         installed = Some(install(cluster, &change, Duration::from_secs(options.timeout))?);
     }
@@ -72,13 +84,25 @@ pub(super) fn run(cluster: &Cluster<'_>, goal: Goal, options: &ChangeOptions) ->
         Some(installed) => write_out(&installed.text(cluster))?,
         None => write_out("Dry run: nothing was changed.\n")?,
     };
-    match installed.and_then(|installed| installed.problem) {
-        Some(problem) => {
-            Err(Trouble::new(Exit::Error, problem)
-                .help("`hearth why` explains it; `hearth rollback` undoes the change"))
+    let Some(Installed { problem: Some(problem), number, reverted_as, .. }) = installed else { return Ok(Exit::Done) };
+    Err(Trouble::new(Exit::Error, problem).help(match reverted_as {
+        Some(_) => format!(
+            "`hearth history {number}` shows your change, and `hearth rollback {number} --no-revert` applies it again"
+        ),
+        None => "`hearth why` explains it; `hearth rollback` undoes the change".to_owned(),
+    }))
+}
+
+/// Refuses to go on if a node has loaded other files while the operator was reading the plan.
+fn require_unchanged(cluster: &Cluster<'_>, change: &Change) -> Result<(), Trouble> {
+    for (node, files) in &change.running {
+        if cluster.running(node)? != *files {
+            let trouble =
+                Trouble::new(Exit::Error, format!("the files on {node} have changed since the plan was shown"));
+            return Err(trouble.help("nothing was changed; run the command again"));
         }
-        None => Ok(Exit::Done),
     }
+    Ok(())
 }
 
 fn parse(cluster: &Cluster<'_>, directory: &Path, files: &ConfigFiles) -> Result<Option<Config>, Trouble> {
@@ -132,8 +156,19 @@ fn review(cluster: &Cluster<'_>, goal: Goal, options: &ChangeOptions) -> Result<
     {
         return Ok(None);
     }
+    // A dry run must show its diff even if two nodes have edits, because the refusal refers the operator to it.
+    let conflict = checks
+        .iter()
+        .find(|(_, check)| check.overwrites_edits)
+        .map(|(node, _)| format!("the files on {node} have edits that were never applied, and would be overwritten"))
+        .filter(|_| !options.force);
     if !options.force {
         refuse_risks(&checks, is_rollback)?;
+    }
+    if let Some(text) = conflict.clone().filter(|_| !options.dry_run) {
+        return Err(
+            refusal(text).help("see them with `hearth apply --dry-run` there; apply or undo them, or add --force")
+        );
     }
     let config = parse(cluster, &options.directory, &files)?;
     let config = config.ok_or_else(|| refusal("the files have errors; `hearth check` shows them".to_owned()))?;
@@ -160,9 +195,12 @@ fn review(cluster: &Cluster<'_>, goal: Goal, options: &ChangeOptions) -> Result<
     let names: BTreeSet<&str> = running.iter().flat_map(|(_, old)| changed_files(old, &files)).collect();
     let names = if names.is_empty() { "no file changed".to_owned() } else { Vec::from_iter(names).join(", ") };
     let warnings: BTreeSet<&String> = checks.iter().flat_map(|(_, check)| &check.warnings).collect();
+    // Heartbeat paths and nodes change in steps that cannot be reversed at once.
+    let may_revert = !options.force && !options.no_revert && bridge.is_none() && changes_nodes.is_none();
     Ok(Some(Change {
         comment: crate::page::clean(&comment.unwrap_or(names)).chars().take(COMMENT_MAX).collect(),
         before: ((*node).to_owned(), before.clone()),
+        running: running.iter().map(|(node, files)| ((*node).to_owned(), files.clone())).collect(),
         bridge,
         restart_reasons: restarts.into_iter().cloned().collect(),
         plan: Plan::of(cluster.socket, &options.directory, &config)?,
@@ -170,6 +208,8 @@ fn review(cluster: &Cluster<'_>, goal: Goal, options: &ChangeOptions) -> Result<
         failover: changes_nodes.map(|old| crate::node_list::forecast(old, &config).lines).unwrap_or_default(),
         notes,
         warnings: warnings.into_iter().cloned().collect(),
+        conflict,
+        may_revert,
         files,
         config,
     }))
@@ -189,9 +229,9 @@ fn refuse_risks(checks: &[(&str, FileCheck)], is_rollback: bool) -> Result<(), T
     let first = missing.next().into_iter().flatten();
     if let Some(resource) = first.into_iter().find(|id| missing.clone().all(|others| others.contains(id))) {
         let text = format!(
-            "no online node has the agent of {resource}, so this change would stop a running resource and could not replace it"
+            "no online node has the agent, program or interface of {resource}, so this change would stop a running resource"
         );
-        return refusal(text, "correct the name or install the agent".to_owned());
+        return refusal(text, "correct the name or install what is missing".to_owned());
     }
     let mut failing =
         checks.iter().filter(|(_, check)| check.missing.is_some()).map(|(_, check)| &check.failing_checks);
@@ -200,13 +240,7 @@ fn refuse_risks(checks: &[(&str, FileCheck)], is_rollback: bool) -> Result<(), T
         let text = format!("the new check {name} fails on every online node ({reason}), so its group could not run");
         return refusal(text, "correct the check or start what it tests".to_owned());
     }
-    match checks.iter().find(|(_, check)| check.overwrites_edits) {
-        Some((node, _)) => refusal(
-            format!("the files on {node} have edits that were never applied, and would be overwritten"),
-            format!("see them with `hearth apply --dry-run` on {node}; apply or undo them"),
-        ),
-        None => Ok(()),
-    }
+    Ok(())
 }
 
 /// Returns the first objection of any node.
@@ -283,6 +317,7 @@ fn json(
         "notes": list(|it| [&it.warnings[..], &it.failover, &it.plan.assumptions, &it.notes].concat()),
         "restart_needed": change.is_some_and(|it| !it.restart_reasons.is_empty()),
         "restart_reasons": list(|it| it.restart_reasons.clone()),
+        "reverted": installed.is_some_and(|it| it.reverted_as.is_some()),
         "problem": installed.and_then(|it| it.problem.as_ref()),
     });
     format!("{value:#}\n")

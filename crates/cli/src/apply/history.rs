@@ -52,14 +52,16 @@ fn files_of(cluster: &Cluster<'_>, version: &ConfigVersion) -> Result<ConfigFile
     cluster.fetch(version)?.ok_or_else(missing)
 }
 
-/// Returns the latest complete version whose files differ from the running ones.
+/// Returns the latest complete version whose files differ from the running ones, and that was not reverted.
 fn previous(cluster: &Cluster<'_>) -> Result<(u64, ConfigFiles), Trouble> {
     let running = cluster.running(&cluster.history.local)?;
     if !cluster.history.is_current {
         let trouble = Trouble::new(Exit::Error, "the files on this node are not those that the cluster runs");
         return Err(trouble.help("name a version from `hearth history`, or run this on another node"));
     }
-    for version in cluster.history.versions.iter().rev().filter(|version| version.kind != VersionKind::Step) {
+    let versions = &cluster.history.versions;
+    let was_reverted = |number| versions.iter().any(|later| later.comment == super::install::revert_comment(number));
+    for version in versions.iter().rev().filter(|it| it.kind != VersionKind::Step && !was_reverted(it.number)) {
         let files = files_of(cluster, version)?;
         if files != running {
             return Ok((version.number, files));

@@ -2,10 +2,11 @@
 
 use super::change::{Change, refuse_objections};
 use super::cluster::{Cluster, poll, random_id, unexpected};
+use super::verify::{Outcome, clear_new_failures, verify};
 use crate::connection::{PATIENCE, ask, misplaced};
 use crate::page::clean;
 use crate::trouble::{Exit, Trouble};
-use hearth_control::{ConfigFiles, FileOperation, FileResult, GroupHealth, Progress, Reply, Request, Status};
+use hearth_control::{ConfigFiles, FileOperation, FileResult, Progress, Reply, Request};
 use hearth_types::{ConfigVersion, NodeName, VersionKind};
 use std::time::{Duration, SystemTime};
 
@@ -19,19 +20,27 @@ pub(super) struct Installed {
     pub(super) number: u64,
     /// Why the resources are not as planned.
     pub(super) problem: Option<String>,
+    /// The version that has restored the previous files, if the change was reverted.
+    pub(super) reverted_as: Option<u64>,
     /// The operator's next step, or the first line of the status.
     summary: String,
 }
 
 impl Installed {
     pub(super) fn text(&self, cluster: &Cluster<'_>) -> String {
-        format!(
-            "Version {} is installed on {}.\n{}\n",
-            self.number,
-            cluster.history.online.join(", "),
-            clean(&self.summary)
-        )
+        let (number, nodes, summary) = (self.number, cluster.history.online.join(", "), clean(&self.summary));
+        match self.reverted_as {
+            None => format!("Version {number} is installed on {nodes}.\n{summary}\n"),
+            Some(next) => format!(
+                "Version {number} was reverted: version {next} restores the previous files on {nodes}.\n{summary}\n"
+            ),
+        }
     }
+}
+
+/// Returns the comment of the version that reverts version `number`.
+pub(super) fn revert_comment(number: u64) -> String {
+    format!("automatic revert of version {number}")
 }
 
 /// Numbers and commits the versions of one change.
@@ -61,30 +70,22 @@ pub(super) fn install(cluster: &Cluster<'_>, change: &Change, timeout: Duration)
                 .help(refusal.text));
         }
     }
+    let earlier = crate::status::fetch(cluster.socket, PATIENCE)?;
     committer.commit(VersionKind::Applied, local, &change.files, &change.comment)?;
     let number = committer.latest;
     if !change.restart_reasons.is_empty() {
         let summary = "It takes effect when you restart hearthd, on one node after the other.".to_owned();
-        return Ok(Installed { number, problem: None, summary });
+        return Ok(Installed { number, problem: None, reverted_as: None, summary });
     }
-    let (summary, problem) = match poll(timeout, || settled(cluster))? {
-        Ok(status) => (status.summary.clone(), failed_start(&status, change)),
-        Err(summary) => (summary, Some(format!("the resources have not settled within {} s", timeout.as_secs()))),
-    };
-    Ok(Installed { number, problem, summary })
-}
+    let Outcome { summary, problem, is_harmful } = verify(cluster, &earlier, &change.plan.started_groups, timeout)?;
+    if !is_harmful || !change.may_revert {
+        return Ok(Installed { number, problem, reverted_as: None, summary });
+    }
 
-/// Returns the status once the cluster runs the new resources and none is starting or stopping; until then its summary.
-fn settled(cluster: &Cluster<'_>) -> Result<Result<Box<Status>, String>, Trouble> {
-    let is_current = Cluster::open(cluster.socket, false)?.history.is_settled;
-    let status = Box::new(crate::status::fetch(cluster.socket, PATIENCE)?);
-    let is_changing = status.groups.iter().any(|group| group.health == Some(GroupHealth::Changing));
-    Ok(if is_current && !is_changing { Ok(status) } else { Err(status.summary) })
-}
-
-fn failed_start(status: &Status, change: &Change) -> Option<String> {
-    let mut planned = status.groups.iter().filter(|group| change.plan.started_groups.contains(&group.id));
-    planned.find(|group| group.is_down()).map(|group| format!("{} has not started: {}", group.label(), group.reason))
+    committer.commit(VersionKind::Applied, local, before, &revert_comment(number))?;
+    clear_new_failures(cluster, &earlier)?;
+    let Outcome { summary, .. } = verify(cluster, &earlier, &Default::default(), timeout)?;
+    Ok(Installed { number, problem, reverted_as: Some(committer.latest), summary })
 }
 
 impl Committer<'_> {

@@ -9,6 +9,7 @@ mod diff;
 mod history;
 mod install;
 mod keys;
+mod verify;
 
 pub(crate) use history::{history, rollback};
 pub(crate) use keys::key;
@@ -51,9 +52,12 @@ struct ChangeOptions {
     /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
-    /// Proceed even if an agent is missing, a newer change would be undone, or unapplied edits would be overwritten
+    /// Proceed even if a resource could not start, a newer change would be undone or edits would be lost; implies --no-revert
     #[arg(long)]
     force: bool,
+    /// Keep the change even if a group that was running fails with it
+    #[arg(long)]
+    no_revert: bool,
     /// Print the result as JSON; needs --yes or --dry-run
     #[arg(long, short)]
     json: bool,

@@ -21,10 +21,13 @@ impl Reader<'_> {
 
     pub(crate) fn check(&mut self, word: &Word<'_>) -> Option<ResourceSpec> {
         let args = Check::arguments(word.text);
-        if let Err((why, way)) = Check::of(&args) {
-            let wrong = error("bad-check", word.span.clone(), format!("`{}`: {why}", word.text));
-            self.report.push(wrong.help(way));
-            return None;
+        match Check::of(&args) {
+            Err((why, help)) => {
+                self.report.push(error("bad-check", word.span.clone(), format!("`{}`: {why}", word.text)).help(help));
+                return None;
+            }
+            Ok(Check::Command { program, .. }) => self.warn_of_missing_program(word, program),
+            Ok(_) => {}
         }
         Some(ResourceSpec {
             id: self.unique(word.text),

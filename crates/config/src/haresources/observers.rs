@@ -115,8 +115,7 @@ impl Reader<'_> {
     }
 
     pub(super) fn warn_of_missing_program(&mut self, word: &Word<'_>, program: &str) {
-        let is_checked = self.is_able && program.starts_with('/');
-        if let Some(why) = is_checked.then(|| self.environment.not_a_program(program)).flatten() {
+        if let Some(why) = self.is_able.then(|| self.environment.not_a_program(program)).flatten() {
             let told = warning("no-program", word.span.clone(), format!("{program} cannot be run on this node: {why}"));
             self.report.push(told.help("install it on every node, and make it executable"));
         }

@@ -79,3 +79,16 @@ fn ha_cf_accepts_the_alias_of_a_group() {
     let config = config(read("monitor 3 shop", "alpha name::shop 192.0.2.8/24/eth0 check::true", None));
     assert!(config.resources.resources().all(|(_, it)| it.monitor == Some(std::time::Duration::from_secs(3))));
 }
+
+#[test]
+fn a_line_with_an_error_causes_no_false_error_in_ha_cf() {
+    let complaints = read("fall 3 needs", "alhpa 192.0.2.8/24/eth0 needs::process:haproxy", None).complaints;
+    let errors: Vec<_> = complaints.iter().filter(|it| it.level == Level::Error).map(|it| it.code).collect();
+    assert_eq!(errors, ["unknown-node"]);
+}
+
+#[test]
+fn an_alias_with_one_colon_is_corrected() {
+    let complaints = read("", "alpha name:shop 192.0.2.8/24/eth0", None).complaints;
+    assert!(complaints.iter().any(|it| it.help.as_deref() == Some("write: name::shop")), "{complaints:#?}");
+}

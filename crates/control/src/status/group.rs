@@ -22,6 +22,12 @@ impl GroupView {
         self.losses.iter().filter(|loss| loss.reason.is_some()).min_by_key(|loss| loss.is_configured)
     }
 
+    /// Returns true if this is the group `old`, possibly after an edit: it has the same id or alias, or one of its resources.
+    pub fn succeeds(&self, old: &GroupView) -> bool {
+        let has_alias = self.name.is_some() && self.name == old.name;
+        self.id == old.id || has_alias || self.resources.iter().any(|id| old.resources.contains(id))
+    }
+
     /// Returns its alias, or its id if it has none.
     pub fn label(&self) -> &str {
         self.name.as_deref().unwrap_or(&self.id)

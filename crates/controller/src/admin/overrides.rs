@@ -3,6 +3,7 @@
 use crate::admin::maintenance::refused_by_maintenance;
 use crate::admin::versions::require_wire_version;
 use crate::cluster::Cluster;
+use crate::dc::Dc;
 use crate::effects::refused;
 use crate::requests::names::{Named, find};
 use crate::requests::overrides::is_running;
@@ -32,7 +33,7 @@ fn running_groups(record: &Record) -> impl Iterator<Item = &GroupSpec> {
 
 /// Validates `hearth node standby` or `online`.
 pub(crate) fn standby_command(
-    cluster: &Cluster,
+    (dc, cluster): (&Dc, &Cluster),
     record: &Record,
     name: Option<&str>,
     on: bool,
@@ -57,9 +58,19 @@ pub(crate) fn standby_command(
         let reason = format!("no other node is available, so the resources of {node} would stop");
         return Err(refused(reason, Some("bring another node online first, or add --force"), false));
     }
+    if let Some(reason) = (!force).then(|| stranded_group(dc, cluster, record, &node)).flatten() {
+        return Err(refused(reason, Some("fix that first, or add --force"), false));
+    }
     let can_run_elsewhere = |group: &&GroupSpec| !group.is_copy() || !assigned.contains(&group.id);
     let groups = running_groups(record).filter(can_run_elsewhere).map(|group| group.id.clone()).collect();
     Ok(Command { change: Override::Standby(node), groups })
+}
+
+/// Returns why a group that is running on `node` would stop, because a fault keeps every other node from running it.
+fn stranded_group(dc: &Dc, cluster: &Cluster, record: &Record, node: &NodeName) -> Option<String> {
+    let stranded = hearth_forecast::stranded_without(record, &dc.alive(cluster), node);
+    let (group, risk) = stranded.into_iter().find(|(group, _)| is_running(record, group))?;
+    Some(format!("{} would stop: {risk}", cluster.config().label(&group.id)))
 }
 
 /// Validates `hearth resource stop`, `start` or `restart`.

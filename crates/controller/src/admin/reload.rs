@@ -76,11 +76,24 @@ fn objection_to_times(cluster: &Cluster, config: &Config) -> Option<String> {
     })
 }
 
+/// Returns why a node could not rejoin with a lower `wire_version`.
+fn objection_to_wire_version(cluster: &Cluster, config: &Config) -> Option<String> {
+    let (used, new) = (cluster.record()?.wire_version, config.cluster.wire_version);
+    (new < used && new < cluster.config().cluster.wire_version).then(|| {
+        format!(
+            "the cluster already uses protocol version {used} and never returns to an older one, so a node with `wire_version {new}` \
+             could not rejoin; remove that line, or write at least {used}"
+        )
+    })
+}
+
 /// Why files that are good in themselves would harm what runs if they were taken over now, one line each with the
 /// way out.
 pub(crate) fn objections(lease: &Lease, cluster: &Cluster, now: Timestamp, config: &Config) -> Vec<String> {
     let mut objections = objections_to_list(lease, cluster, &config.cluster.nodes);
     objections.extend(objection_to_times(cluster, config));
+    objections.extend(objection_to_wire_version(cluster, config));
+    objections.extend(super::review::objection_to_removal(cluster, config));
     let (old, new) = (&cluster.config().cluster.media, &config.cluster.media);
     if old == new {
         return objections;

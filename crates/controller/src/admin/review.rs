@@ -14,8 +14,10 @@ pub struct Review {
     pub differences: Vec<String>,
     /// Newer changes that this node's files have missed, and that the configuration would undo.
     pub undone: Vec<String>,
-    /// New resources whose agent is missing, and for which a running resource would be stopped.
+    /// New resources that could not start on this node, and for which a running resource would be stopped.
     pub missing: Vec<ResourceId>,
+    /// The required checks that groups with a running member do not have yet.
+    pub new_checks: Vec<String>,
     /// Whether the cluster runs the resources of this node's running files.
     pub is_current: bool,
     /// Whether its resources are those of this node's running files, and those are outdated. A reload then leaves the cluster's
@@ -54,7 +56,7 @@ pub(crate) fn is_outdated(cluster: &Cluster) -> bool {
     cluster.record().is_some_and(|record| record.versions.replaced.contains(&cluster.digest().1))
 }
 
-/// Reviews `config`. `lacking` lists its resources whose agent is not installed on this node.
+/// Reviews `config`. `lacking` lists its resources that could not start on this node.
 pub(crate) fn review(cluster: &Cluster, config: &Config, lacking: &BTreeSet<ResourceId>) -> Review {
     let running = cluster.config();
     let record = cluster.record().filter(|record| !record.node_order.is_empty());
@@ -75,6 +77,7 @@ pub(crate) fn review(cluster: &Cluster, config: &Config, lacking: &BTreeSet<Reso
         differences,
         undone: if is_outdated(cluster) { undone(cluster, record, config) } else { Vec::new() },
         missing: missing(record, config, lacking),
+        new_checks: new_checks(cluster, record, config),
         is_current,
         is_stale: is_outdated(cluster) && digests.contains(&cluster.digest().1),
     }
@@ -150,10 +153,42 @@ fn missing(record: &Record, config: &Config, lacking: &BTreeSet<ResourceId>) -> 
     let is_running = |spec: &ResourceSpec| record.holders(&spec.id).next().is_some();
     let kept: BTreeSet<&ResourceId> = config.resources.resources().map(|(_, spec)| &spec.id).collect();
     let removes_running = record.model.resources().any(|(_, spec)| !kept.contains(&spec.id) && is_running(spec));
-    // In resources.crm the name stays when the agent is mistyped.
-    let is_new = |spec: &ResourceSpec| record.model.resource(&spec.id).is_none_or(|(_, old)| old.agent != spec.agent);
+    // In resources.crm the name stays when the agent or a parameter is mistyped.
+    let is_changed = |old: &ResourceSpec, new: &ResourceSpec| {
+        (&old.agent, &old.kind) != (&new.agent, &new.kind) || (new.is_check() && old.args != new.args)
+    };
+    let is_new = |spec: &ResourceSpec| record.model.resource(&spec.id).is_none_or(|(_, old)| is_changed(old, spec));
     let interrupts = |group: &GroupSpec| removes_running || group.resources.iter().any(is_running);
     let resources = config.resources.resources();
     let found = resources.filter(|(group, spec)| lacking.contains(&spec.id) && is_new(spec) && interrupts(group));
     found.map(|(_, spec)| spec.id.clone()).collect()
+}
+
+fn new_checks(cluster: &Cluster, record: &Record, config: &Config) -> Vec<String> {
+    let mut names = Vec::new();
+    for group in &config.resources.groups {
+        let running = group.resources.iter().filter(|spec| record.holders(&spec.id).next().is_some());
+        let Some((old, _)) = running.filter_map(|spec| record.model.resource(&spec.id)).next() else { continue };
+        let is_new = |name: &&String| {
+            cluster.graph().checks().get(&old.id).into_iter().flatten().all(|it| it.attribute != **name)
+        };
+        let required = config.graph.checks().get(&group.id).into_iter().flatten().filter(|check| check.is_required);
+        names.extend(required.map(|check| &check.attribute).filter(is_new).cloned());
+    }
+    names
+}
+
+/// Returns an objection if `config` lacks a resource that is running in maintenance. A removed resource is always stopped.
+pub(crate) fn objection_to_removal(cluster: &Cluster, config: &Config) -> Option<String> {
+    let record = cluster.record().filter(|record| !record.maintenance.is_empty() && !is_outdated(cluster))?;
+    let kept: BTreeSet<&ResourceId> = config.resources.resources().map(|(_, spec)| &spec.id).collect();
+    let was_here: BTreeSet<&ResourceId> = cluster.config().resources.resources().map(|(_, spec)| &spec.id).collect();
+    let (_, spec) = record.model.resources().find(|(group, spec)| {
+        let is_removed = was_here.contains(&spec.id) && !kept.contains(&spec.id);
+        is_removed && record.maintenance_of(&group.id).is_some() && record.holders(&spec.id).next().is_some()
+    })?;
+    Some(format!(
+        "{} is running in maintenance, and removing or renaming it would stop it; run `hearth maintenance off` first",
+        spec.primitive()
+    ))
 }

@@ -97,7 +97,7 @@ impl Node {
             }
             Request::NodeStandby { node, on, force, wait } => {
                 let command = changeable(&self.cluster, &self.lease, &self.epoch)
-                    .and_then(|record| standby_command(&self.cluster, record, node.as_deref(), on, force));
+                    .and_then(|record| standby_command((&self.dc, &self.cluster), record, node.as_deref(), on, force));
                 let wish =
                     command.and_then(|command| overriding(&mut self.requests, &self.cluster, command, wait, &by));
                 self.order(now, token, wish);

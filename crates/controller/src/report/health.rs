@@ -25,6 +25,20 @@ pub(super) fn assess_health(cluster: &Cluster, record: &Record, plan: &Plan, vie
     }
 }
 
+/// Returns true if an online node has not reported the first result of a check of the group yet.
+fn awaits_check(cluster: &Cluster, record: &Record, group: &GroupSpec) -> bool {
+    let checks = cluster.graph().checks().get(&group.id).filter(|_| record.wire_version >= hearth_cib::ATTRIBUTES_FROM);
+    let reports = |node: &&hearth_types::NodeName| {
+        record.is_admitted(node)
+            && !record.model.is_witness(node)
+            && (*node == cluster.local() || cluster.is_there(node))
+    };
+    let mut checks = checks.into_iter().flatten();
+    checks.any(|check| {
+        record.node_order.iter().filter(reports).any(|node| record.attribute(node, &check.attribute).is_none())
+    })
+}
+
 /// Returns the health of a group without regard to other groups.
 fn own_health(cluster: &Cluster, record: &Record, group: &GroupSpec, view: &GroupView, demand: Demand) -> GroupHealth {
     let is_unmanaged = || record.maintenance_of(&group.id).is_some() || cluster.unmanaged(record, group).is_some();
@@ -35,7 +49,7 @@ fn own_health(cluster: &Cluster, record: &Record, group: &GroupSpec, view: &Grou
         ("starting" | "stopping", _) => GroupHealth::Changing,
         ("stopped", Demand::Disabled) => GroupHealth::Disabled,
         ("stopped", Demand::Spare) => GroupHealth::Spare,
-        ("stopped", _) if is_restarting() => GroupHealth::Changing,
+        ("stopped", _) if is_restarting() || awaits_check(cluster, record, group) => GroupHealth::Changing,
         _ => GroupHealth::Failed,
     }
 }

@@ -222,6 +222,9 @@ pub(crate) struct Availability {
     /// The failures in the previous status.
     #[serde(skip)]
     failures: FailureCounts,
+    /// The groups as of the last change of the configuration.
+    #[serde(skip)]
+    configured: Vec<GroupView>,
     /// True if the file lacks a change.
     #[serde(skip)]
     is_unsaved: bool,
@@ -239,15 +242,40 @@ impl Availability {
         self.has_looked &= !begins;
     }
 
+    /// Moves the history of a group whose id has changed with an edit. Returns true if there was one.
+    fn follow_edits(&mut self, status: &Status) -> bool {
+        if self
+            .configured
+            .iter()
+            .map(|it| (&it.name, &it.resources))
+            .eq(status.groups.iter().map(|it| (&it.name, &it.resources)))
+            && self.configured.iter().map(|it| &it.id).eq(status.groups.iter().map(|it| &it.id))
+        {
+            return false;
+        }
+        let earlier = std::mem::replace(&mut self.configured, status.groups.clone());
+        let ids: BTreeSet<&String> = status.groups.iter().map(|group| &group.id).collect();
+        let mut has_moved = false;
+        for old in earlier.iter().filter(|old| !ids.contains(&old.id)) {
+            let heir = status.groups.iter().find(|new| !self.groups.contains_key(&new.id) && new.succeeds(old));
+            if let Some((heir, served)) = heir.and_then(|heir| Some((heir, self.groups.remove(&old.id)?))) {
+                self.groups.insert(heir.id.clone(), served);
+                has_moved = true;
+            }
+        }
+        has_moved
+    }
+
     /// Takes note of the groups as they are now; says whether something changed that is worth a write.
     pub(crate) fn look(&mut self, status: &Status) -> bool {
         let now_ms = status.wall_ms;
         // A clock that was set back changes nothing.
         let before = self.seen_ms.min(now_ms);
+        let is_renamed = self.follow_edits(status);
         let known = self.groups.len();
         let configured: BTreeSet<&String> = status.groups.iter().map(|group| &group.id).collect();
         self.groups.retain(|id, _| configured.contains(id));
-        let mut changed = self.groups.len() != known;
+        let mut changed = is_renamed || self.groups.len() != known;
         let is_back = !std::mem::replace(&mut self.has_looked, true);
         let is_missed = status.nodes.iter().any(|node| !node.online);
         // What ran on a node did so at least until that was heard last.

@@ -1,7 +1,7 @@
 //! Replaces the texts that a reload has read by those of a version or of a key rotation, and writes them once they are accepted.
 
 use super::store::Store;
-use crate::files::{mode_for, protect, replace};
+use crate::files::{Replacement, mode_for, protect, replace_together};
 use crate::setup::Folders;
 use hearth_config::{FileKind, KeyMethod, Keys, Sources};
 use hearth_control::{ConfigFiles, KeyStep};
@@ -38,35 +38,27 @@ pub(crate) fn has_edits(folders: &Folders, on_disk: &ConfigFiles, running: &Sour
     *on_disk != config_files(running) && store.installed().and_then(|id| store.get(id)).as_ref() != Some(on_disk)
 }
 
-/// Writes the files that differ from those on disk, and removes those that `files` does not have.
+/// Writes the files that differ from those on disk, and removes those that `files` does not have: all of that or nothing.
 pub(crate) fn install(folders: &Folders, on_disk: &ConfigFiles, files: &ConfigFiles) -> io::Result<()> {
     let changed = || on_disk.texts().into_iter().zip(files.texts()).filter(|(old, new)| old != new);
     for ((name, old), _) in changed() {
         old.map_or(Ok(()), |text| Store::of(&folders.state).keep_replaced(name, text))?;
     }
-    let kinds = [FileKind::HaCf, FileKind::Haresources, FileKind::Crm];
+    let (kinds, mut replacements) = ([FileKind::HaCf, FileKind::Haresources, FileKind::Crm], Vec::new());
     for (kind, ((name, old), (_, new))) in kinds.into_iter().zip(on_disk.texts().into_iter().zip(files.texts())) {
         let path = folders.config.join(name);
         new.map_or(Ok(()), |text| protect(&path, kind, text))?;
         if old == new {
             continue;
         }
-        let Some(text) = new else {
-            std::fs::remove_file(&path)?;
-            continue;
-        };
         // Permissions only narrow, and before a new password is in the file.
-        let wanted = files.modes.get(name).map_or(0o600, |mode| mode_for(mode & 0o666, kind, text));
-        let existing = mode_of(&path);
-        if let Some(mode) = existing {
-            std::fs::set_permissions(&path, Permissions::from_mode(mode & (wanted | 0o700)))?;
+        let mode = files.modes.get(name).zip(new).map_or(0o600, |(mode, text)| mode_for(mode & 0o666, kind, text));
+        if let Some(existing) = mode_of(&path).filter(|_| new.is_some()) {
+            std::fs::set_permissions(&path, Permissions::from_mode(existing & (mode | 0o700)))?;
         }
-        replace(&path, text.as_bytes())?;
-        if existing.is_none() {
-            std::fs::set_permissions(&path, Permissions::from_mode(wanted))?;
-        }
+        replacements.push(Replacement { name, bytes: new.map(str::as_bytes), mode });
     }
-    Ok(())
+    replace_together(&folders.config, &replacements)
 }
 
 /// Returns the text of authkeys after one step of a key rotation.

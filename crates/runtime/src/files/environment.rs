@@ -146,6 +146,11 @@ impl Environment for System {
     }
 
     fn not_a_program(&self, path: &str) -> Option<String> {
+        if !path.contains('/') {
+            let search = self.scripts.surroundings().get("PATH")?.clone();
+            let is_found = std::env::split_paths(&search).any(|directory| is_executable(&directory.join(path)));
+            return (!is_found).then(|| format!("it is not in {}", search.display()));
+        }
         match std::fs::metadata(path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Some("does not exist".to_owned()),
             Err(error) => Some(format!("cannot be accessed: {error}")),

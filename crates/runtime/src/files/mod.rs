@@ -5,6 +5,7 @@ mod boot;
 mod catalog;
 mod environment;
 mod render;
+mod replacement;
 mod survey;
 mod text;
 mod units;
@@ -15,6 +16,8 @@ pub use catalog::{Agent, AgentInfo, AgentParameter, Catalog};
 pub use environment::System;
 pub(crate) use render::{NOT_STARTED, render_one};
 pub use render::{place, render};
+pub use replacement::replace;
+pub(crate) use replacement::{Replacement, complete_replacement, replace_together};
 pub use survey::survey;
 pub use text::{FILE_MAX, LINES_MAX, WORD_MAX, letters};
 pub(crate) use text::{editable, text as decoded};
@@ -22,7 +25,7 @@ pub(crate) use text::{editable, text as decoded};
 use hearth_config::{FileKind, Sources, file_holds_secret};
 use std::fs::{Metadata, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{FileTypeExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 /// Reads ha.cf, haresources, resources.crm, authkeys and nodeinfo of `directory`. A file that does not exist is none. In
@@ -84,33 +87,6 @@ fn kind_of(facts: &Metadata) -> &'static str {
         () if kind.is_socket() => "this is a socket",
         () => "this is a device",
     }
-}
-
-/// Puts other bytes in the place of a file: whoever reads it, also after a power cut, finds the old one or the new one whole.
-/// Mode and owner stay; a link is followed. Where there is none yet only root reads the new one.
-///
-/// # Errors
-/// The folder or the disk refuses; the old file stands, and the message names it.
-pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let put = || -> io::Result<()> {
-        let is_there = path.symlink_metadata().is_ok();
-        let path = if is_there { path.canonicalize()? } else { path.to_owned() };
-        let facts = is_there.then(|| std::fs::metadata(&path)).transpose()?;
-        let new = path.with_extension("cf.new");
-        // Permissions are checked when a file is opened, so the copy must never have been readable by others.
-        let _ = std::fs::remove_file(&new);
-        let mut file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&new)?;
-        file.set_permissions(facts.as_ref().map_or_else(|| Permissions::from_mode(0o600), Metadata::permissions))?;
-        if let Some(facts) = facts {
-            std::os::unix::fs::fchown(&file, Some(facts.uid()), Some(facts.gid()))?;
-        }
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        std::fs::rename(&new, &path)?;
-        let folder = path.parent().map_or_else(|| Path::new("/").to_owned(), Path::to_owned);
-        std::fs::File::open(folder)?.sync_all()
-    };
-    put().map_err(|error| named(path, &error))
 }
 
 /// Replaces a file atomically by one that only its owner can read. Does not wait for the disk.

@@ -60,8 +60,8 @@ pub(crate) fn bytes(path: &Path) -> io::Result<Option<Vec<u8>>> {
     if bytes.len() as u64 > FILE_MAX { too_long() } else { Ok(Some(bytes)) }
 }
 
-/// The text of a file, whatever editor or system saved it, as lines that end with LF. Bytes that are no UTF-8 become U+FFFD:
-/// old files have such comments, and anywhere else the parser refuses that character.
+/// The text of a file, whatever editor or system saved it, as lines that end with LF. A comment that is not UTF-8 is read as
+/// Latin-1. Anywhere else such bytes become U+FFFD, which the parser refuses.
 ///
 /// # Errors
 /// It is none; one phrase for people.
@@ -72,7 +72,8 @@ pub fn letters(bytes: &[u8]) -> Result<String, String> {
     let (encoding, mark) = encoding(bytes);
     let rest = &bytes[mark..];
     let text = match encoding {
-        Encoding::Utf8 | Encoding::Bytes => String::from_utf8_lossy(rest).into_owned(),
+        Encoding::Utf8 => String::from_utf8_lossy(rest).into_owned(),
+        Encoding::Bytes => rest.split_inclusive(|byte| *byte == b'\n').map(with_latin1_comment).collect(),
         _ => {
             char::decode_utf16(units(rest, encoding)).map(|unit| unit.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
         }
@@ -82,6 +83,13 @@ pub fn letters(bytes: &[u8]) -> Result<String, String> {
         return Err("not a text file: it contains NUL bytes, like a program, an archive or a damaged file".into());
     }
     Ok(text)
+}
+
+fn with_latin1_comment(line: &[u8]) -> String {
+    let begins_comment = |at: &usize| line[*at] == b'#' && (*at == 0 || line[at - 1].is_ascii_whitespace());
+    let (code, comment) = line.split_at((0..line.len()).find(begins_comment).unwrap_or(line.len()));
+    let latin1 = |_| comment.iter().map(|byte| char::from(*byte)).collect();
+    String::from_utf8_lossy(code).into_owned() + &str::from_utf8(comment).map_or_else(latin1, str::to_owned)
 }
 
 /// The same for a file of the configuration, which has limits.
@@ -237,6 +245,12 @@ fn plain(text: String) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Harm: `hearth apply` writes the text to all nodes, and an old comment is lost.
+    #[test]
+    fn only_a_comment_may_be_in_latin1() {
+        assert_eq!(letters(b"# B\xfcro\nnode \xe4 # f\xfcr\n").unwrap(), "# B\u{fc}ro\nnode \u{fffd} # f\u{fc}r\n");
+    }
 
     const CLEAN: &str = "# für alle\nnode alpha beta\nbcast eth0\n";
 

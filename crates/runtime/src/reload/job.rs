@@ -69,8 +69,9 @@ impl Job {
     }
 
     /// Returns why the files must not be loaded, one line each. A check only reports these reasons.
-    pub(super) fn refusals(&self, objections: &[String], review: &Review) -> Vec<String> {
-        let mut refusals = if matches!(self.edit, Some(Edit::Check(_))) { Vec::new() } else { objections.to_vec() };
+    pub(super) fn refusals(&self, check: &FileCheck, review: &Review) -> Vec<String> {
+        let mut refusals =
+            if matches!(self.edit, Some(Edit::Check(_))) { Vec::new() } else { check.objections.clone() };
         if self.edit.is_some() || self.force || review.is_stale {
             return refusals;
         }
@@ -83,8 +84,15 @@ impl Job {
         }
         refusals.extend(review.missing.iter().map(|resource| {
             format!(
-                "the agent of {resource} is not installed on this node, and a running resource would be stopped for it; correct \
-                 the name, or use `hearth reload --force` if other nodes have that agent"
+                "{resource} cannot start on this node, which lacks its agent, program or interface, and a running resource would be \
+                 stopped for it; correct the name, or use `hearth reload --force` if other nodes have it"
+            )
+        }));
+        let evicting = check.failing_checks.iter().filter(|(name, _)| review.new_checks.contains(name));
+        refusals.extend(evicting.map(|(name, reason)| {
+            format!(
+                "the new check {name} fails on this node ({reason}), and a running group would need it; correct the check, reload a \
+                 node on which it passes first, or use `hearth reload --force`"
             )
         }));
         refusals

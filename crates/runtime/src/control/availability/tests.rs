@@ -266,6 +266,24 @@ fn a_group_that_was_started_after_this_node_joined_was_down_until_then() {
     assert_eq!(served.views(BEGIN + 4 * HOUR)[0].year, 0.25);
 }
 
+/// Harm: an address is added at the front of a line, and the group's outages are forgotten.
+#[test]
+fn a_group_keeps_its_history_when_its_id_changes() {
+    let at = |hour, state, id: &str| {
+        let mut status = at(hour, state, "web1");
+        (status.groups[0].id, status.groups[0].name) = (id.into(), Some("shop".into()));
+        status
+    };
+    let mut served = Availability::default();
+    for (hour, state, id) in
+        [(0, "started", "old"), (1, "starting", "old"), (2, "started", "old"), (4, "started", "new")]
+    {
+        served.look(&at(hour, state, id));
+    }
+    let views = served.views(BEGIN + 4 * HOUR);
+    assert_eq!((views.len(), views[0].group.as_str(), views[0].outages.len()), (1, "new", 1));
+}
+
 /// Harm: a restart of the cluster erases the history of an instance whose node comes up last.
 #[test]
 fn an_instance_that_is_not_needed_keeps_its_history_and_gains_no_outage() {

@@ -1,0 +1,158 @@
+//! Replaces one file, or several together, so that a crash or a full disk leaves either all old contents or all new ones.
+//!
+//! New contents are first staged under hidden names. A journal then lists the files, and the next reader completes the renames if
+//! the writer could not. The journal is a stored format: one line for each file, `replace NAME` or `remove NAME`.
+
+use super::named;
+use std::fs::{File, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+const JOURNAL: &str = ".hearth-install";
+/// The mode of a new file, unless the caller chooses another.
+const PRIVATE: u32 = 0o600;
+
+/// The change of one file in a directory.
+pub(crate) struct Replacement<'a> {
+    pub(crate) name: &'a str,
+    /// `None` removes the file.
+    pub(crate) bytes: Option<&'a [u8]>,
+    /// The mode that it gets if it does not exist yet.
+    pub(crate) mode: u32,
+}
+
+/// Returns the file that a path leads to, and the hidden file beside it that holds its next contents.
+fn target_and_staged(path: &Path) -> io::Result<(PathBuf, PathBuf)> {
+    let target = if path.symlink_metadata().is_ok() { path.canonicalize()? } else { path.to_owned() };
+    let staged = target.with_file_name(format!(".{}.hearth-new", target.file_name().unwrap_or_default().display()));
+    Ok((target, staged))
+}
+
+fn sync_directory_of(path: &Path) -> io::Result<()> {
+    File::open(path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new(".")))?.sync_all()
+}
+
+/// Writes the next contents of a file, with its present owner and mode.
+fn stage(path: &Path, bytes: &[u8], mode_if_new: u32) -> io::Result<()> {
+    let (target, staged) = target_and_staged(path)?;
+    let old = target.exists().then(|| std::fs::metadata(&target)).transpose()?;
+    // Permissions are checked when a file is opened, so the copy must never have been readable by others.
+    let _ = std::fs::remove_file(&staged);
+    let mut file = File::options().write(true).create_new(true).mode(PRIVATE).open(&staged)?;
+    file.set_permissions(old.as_ref().map_or(Permissions::from_mode(mode_if_new), |old| old.permissions()))?;
+    if let Some(old) = old {
+        std::os::unix::fs::fchown(&file, Some(old.uid()), Some(old.gid()))?;
+    }
+    file.write_all(bytes)?;
+    file.sync_all()
+}
+
+fn discard(path: &Path) {
+    // A leftover is hidden, and the next attempt removes it.
+    let _ = target_and_staged(path).and_then(|(_, staged)| std::fs::remove_file(staged));
+}
+
+fn rename_staged(path: &Path) -> io::Result<()> {
+    let (target, staged) = target_and_staged(path)?;
+    std::fs::rename(staged, &target)?;
+    sync_directory_of(&target)
+}
+
+/// Replaces the contents of a file atomically and durably. Its mode and owner stay, and a link is followed. Only its owner can read a
+/// new file.
+///
+/// # Errors
+/// The directory or the disk refuses. The old file is unchanged, and the message names it.
+pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let result = stage(path, bytes, PRIVATE).and_then(|()| rename_staged(path));
+    result.inspect_err(|_| discard(path)).map_err(|error| named(path, &error))
+}
+
+/// Carries out all replacements in a directory, or none.
+pub(crate) fn replace_together(directory: &Path, replacements: &[Replacement<'_>]) -> io::Result<()> {
+    let prepare = || {
+        let mut journal = String::new();
+        for Replacement { name, bytes, mode } in replacements {
+            let path = directory.join(name);
+            if let Some(bytes) = bytes {
+                let staged = stage(&path, bytes, *mode).and_then(|()| sync_directory_of(&target_and_staged(&path)?.1));
+                staged.map_err(|error| named(&path, &error))?;
+            }
+            journal += &format!("{} {name}\n", if bytes.is_some() { "replace" } else { "remove" });
+        }
+        replace(&directory.join(JOURNAL), journal.as_bytes())
+    };
+    if replacements.is_empty() {
+        return Ok(());
+    }
+    prepare().inspect_err(|_| replacements.iter().for_each(|it| discard(&directory.join(it.name))))?;
+    complete_replacement(directory)
+}
+
+/// Completes the replacements that the journal of a directory lists, if there is one.
+pub(crate) fn complete_replacement(directory: &Path) -> io::Result<()> {
+    // A step that is already complete finds nothing.
+    let unless_done = |path: &Path, result: io::Result<()>| match result {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(named(path, &error)),
+        _ => Ok(()),
+    };
+    let journal = directory.join(JOURNAL);
+    if !journal.is_file() {
+        return Ok(());
+    }
+    for line in super::read_text(&journal)?.unwrap_or_default().lines() {
+        let Some((action, name)) = line.split_once(' ').filter(|(_, name)| !name.contains('/')) else { continue };
+        let path = directory.join(name);
+        match action {
+            "replace" => unless_done(&path, rename_staged(&path))?,
+            "remove" => unless_done(&path, std::fs::remove_file(&path).and_then(|()| sync_directory_of(&path)))?,
+            _ => {}
+        }
+    }
+    unless_done(&journal, std::fs::remove_file(&journal).and_then(|()| sync_directory_of(&journal)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn directory_with(files: &[(&str, &str)]) -> tempfile::TempDir {
+        let directory = tempfile::tempdir().unwrap();
+        files.iter().for_each(|(name, text)| std::fs::write(directory.path().join(name), text).unwrap());
+        directory
+    }
+
+    fn contents(directory: &Path) -> Vec<String> {
+        let describe = |path: PathBuf| {
+            format!("{}={}", path.file_name().unwrap().display(), std::fs::read_to_string(&path).unwrap_or_default())
+        };
+        let mut all: Vec<String> =
+            std::fs::read_dir(directory).unwrap().map(|it| describe(it.unwrap().path())).collect();
+        all.sort();
+        all
+    }
+
+    /// Harm: a node has the new ha.cf and the old haresources after a crash, and its daemon refuses to start.
+    #[test]
+    fn a_stored_journal_is_completed() {
+        let directory = directory_with(&[
+            (".hearth-install", "replace ha.cf\nreplace haresources\nremove resources.crm\n"),
+            ("ha.cf", "new"),
+            ("haresources", "old"),
+            (".haresources.hearth-new", "new"),
+            ("resources.crm", "old"),
+        ]);
+        complete_replacement(directory.path()).unwrap();
+        assert_eq!(contents(directory.path()), ["ha.cf=new", "haresources=new"]);
+    }
+
+    #[test]
+    fn no_file_changes_if_one_cannot_be_written() {
+        let directory = directory_with(&[("ha.cf", "old"), ("ha.cf.new", "draft")]);
+        std::fs::create_dir(directory.path().join(".haresources.hearth-new")).unwrap();
+        let both = ["ha.cf", "haresources"].map(|name| Replacement { name, bytes: Some(b"new"), mode: 0o644 });
+        assert!(replace_together(directory.path(), &both).unwrap_err().to_string().contains("haresources"));
+        assert_eq!(contents(directory.path()), [".haresources.hearth-new=", "ha.cf.new=draft", "ha.cf=old"]);
+    }
+}
