@@ -57,7 +57,8 @@ impl Executor {
         }
         let copy = || self.copy_of_role(it).filter(|copy| !self.is_up(copy, survey));
         // Two rights to be promoted on one node would act on the same process.
-        let role = || self.roles_of(it).find(|role| role.spec.id != it.spec.id && it.spec.is_right() && role.holds());
+        let is_rival = |role: &&Local| role.spec.id != it.spec.id && (role.holds() || role.is_changing());
+        let role = || self.roles_of(it).find(|role| it.spec.is_right() && is_rival(role));
         if let Some(other) = copy().or_else(role) {
             return Some(Wait::on(other));
         }

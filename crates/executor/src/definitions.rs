@@ -45,18 +45,14 @@ impl Executor {
     pub(crate) fn take_specs(&mut self, record: &Record) {
         self.resources.values_mut().for_each(|it| it.in_model = false);
         let is_reconfigured = self.probes_done.is_some();
-        let held = self.resources.iter().filter(|(id, it)| it.holds() && record.model.resource(id).is_none());
-        let removed: Vec<ResourceId> = held.map(|(id, _)| id.clone()).collect();
+        let has_removed = self.resources.iter().any(|(id, it)| it.holds() && record.model.resource(id).is_none());
         for group in &record.model.groups {
             for (position, spec) in group.resources.iter().enumerate() {
                 let is_new = is_reconfigured && !self.resources.contains_key(&spec.id);
                 let it = self.known(spec, &group.id);
                 // No other node has had time to report that it already has a newly configured address.
                 it.wire_owed |= is_new && it.is_address();
-                if is_new {
-                    it.replaces.clone_from(&removed);
-                }
-                it.replaces.retain(|id| removed.contains(id));
+                it.is_replacement = has_removed && (is_new || it.is_replacement);
                 it.in_model = true;
                 it.group = group.id.clone();
                 it.position = position;

@@ -39,8 +39,8 @@ impl Executor {
                 self.fail_copy_of_role(&id, op.action, &result.outcome);
             }
             OpAction::Stop => {
-                self.touch_successors(&op.spec);
                 self.stop_ended(now, &id, &op, &result, out);
+                self.release_successors(&op.spec);
             }
             OpAction::Monitor => {
                 self.monitored(now, &id, &op, result.outcome.clone(), out);

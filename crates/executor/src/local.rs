@@ -153,9 +153,9 @@ pub(crate) struct Local {
     /// It was found running although Hearth did not start it, and `multiple-active` is set.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sighting: Option<Sighting>,
-    /// The resources that were removed by the change that added this one, and that were active on this node.
+    /// The change that added it has removed resources that are still active on this node.
     #[serde(default, skip_serializing_if = "is_default")]
-    pub replaces: Vec<ResourceId>,
+    pub is_replacement: bool,
 }
 
 /// Returns true for a value that need not be stored.
@@ -201,7 +201,7 @@ impl Local {
             operations: Operations::default(),
             monitors_due: Vec::new(),
             is_undermined: false,
-            replaces: Vec::new(),
+            is_replacement: false,
             effect: Effect::None,
             is_stalled: false,
             reload_failed: false,

@@ -3,11 +3,13 @@
 //! The new resource may need a port or a file of an old one, and an agent may not be able to tell the two apart.
 
 use alloc::vec::Vec;
+use hearth_model::graph::Action;
 use hearth_types::{ResourceId, ResourceKind, ResourceSpec, copy_name};
 
 use crate::Executor;
 use crate::blocker::Wait;
 use crate::local::Local;
+use crate::survey::Survey;
 
 impl Executor {
     /// Returns the id that the same service has on this node after a primitive has become a clone, or the reverse.
@@ -23,29 +25,44 @@ impl Executor {
         self.resources.get(id).filter(|it| !it.in_model && it.holds())
     }
 
+    /// Returns the removed resources that are still active on this node.
+    fn removed(&self) -> impl Iterator<Item = &Local> + Clone {
+        self.record.iter().flat_map(|record| record.orphans.keys()).filter_map(|id| self.still_active(id))
+    }
+
     /// Returns the removed resource that a probe of `id` could mistake for it, because both have the same agent.
     pub(crate) fn lookalike(&self, id: &ResourceId) -> Option<ResourceId> {
         let it = self.resources.get(id)?;
-        let has_same_agent = |old: &&ResourceId| {
-            self.still_active(old)
-                .is_some_and(|old| old.spec.kind == ResourceKind::Script && old.spec.agent == it.spec.agent)
-        };
         let recloned = self.other_id(&it.spec).filter(|old| self.still_active(old).is_some());
-        recloned.or_else(|| it.replaces.iter().find(has_same_agent).cloned())
+        if recloned.is_some() || !it.is_replacement || it.spec.kind != ResourceKind::Script {
+            return recloned;
+        }
+        self.removed().find(|old| old.spec.agent == it.spec.agent).map(|old| old.spec.id.clone())
     }
 
-    /// Returns a removed resource that must stop before `it` starts. One that cannot stop holds up only its lookalike.
-    pub(crate) fn predecessor(&self, it: &Local) -> Option<ResourceId> {
-        let will_stop =
-            |old: &&ResourceId| self.still_active(old).is_some() && !self.is_lasting(&Wait::Local((*old).clone()));
-        self.lookalike(&it.spec.id).or_else(|| it.replaces.iter().find(will_stop).cloned())
+    /// Returns a removed resource that is about to stop, or `None` if one of them cannot stop. Only its lookalike then waits.
+    pub(crate) fn pending_removal(&self, survey: &Survey) -> Option<ResourceId> {
+        let is_stuck = |old: &Local| {
+            let blocker = || self.blocker(old, Action::Stop, survey);
+            self.is_lasting(&Wait::Local(old.spec.id.clone())) || blocker().is_some_and(|wait| self.is_lasting(&wait))
+        };
+        self.removed().next().filter(|_| !self.removed().any(is_stuck)).map(|old| old.spec.id.clone())
     }
 
-    /// Re-evaluates the resources that may be waiting for a removed resource, whose stop has ended.
-    pub(crate) fn touch_successors(&mut self, stopped: &ResourceSpec) {
+    /// Returns a removed resource that must stop before `it` starts.
+    pub(crate) fn predecessor(&self, it: &Local, survey: &Survey) -> Option<ResourceId> {
+        survey.pending_removal.clone().filter(|_| it.is_replacement).or_else(|| self.lookalike(&it.spec.id))
+    }
+
+    /// Re-evaluates the resources that may be waiting for a resource whose stop has ended.
+    pub(crate) fn release_successors(&mut self, stopped: &ResourceSpec) {
         let mut waiting = Vec::from_iter(self.other_id(stopped));
-        if self.resources.get(&stopped.id).is_some_and(|it| !it.in_model) {
-            waiting.extend(self.resources.iter().filter(|(_, it)| !it.replaces.is_empty()).map(|(id, _)| id.clone()));
+        if self.resources.get(&stopped.id).is_none_or(|it| !it.in_model) {
+            let is_pending = self.removed().next().is_some();
+            for (id, it) in self.resources.iter_mut().filter(|(_, it)| it.is_replacement) {
+                it.is_replacement = is_pending;
+                waiting.push(id.clone());
+            }
         }
         waiting.iter().for_each(|id| self.touch(id));
     }

@@ -205,12 +205,7 @@ impl Executor {
         if survey.probing {
             return Hindrance::passing("Hearth is still probing the resources on this node");
         }
-        // An adoption can assign a second role to a node. The agent has only one instance to promote.
-        let is_rival = |role: &Local| role.spec.id != *id && (role.holds() || role.is_changing());
-        if it.spec.is_right() && self.roles_of(it).any(is_rival) {
-            return Hindrance::passing("the instance on this node already has a promoted role");
-        }
-        if let Some(old) = self.predecessor(it) {
+        if let Some(old) = self.predecessor(it, survey) {
             return Hindrance::passing(format!("it is waiting for {old} to stop"));
         }
         if let Some(wait) = self.blocker(it, Action::Start, survey) {

@@ -44,6 +44,8 @@ pub(crate) struct Survey {
     pub probing: bool,
     /// The progress of each group with more than one member.
     pub groups: BTreeMap<GroupId, Progress>,
+    /// A removed resource for whose stop the replacements in this pass wait.
+    pub pending_removal: Option<ResourceId>,
 }
 
 /// The members of a group for which others may have to wait, each with its position.
@@ -131,9 +133,12 @@ impl Executor {
         let to_stop = intent.iter().map(must_stop).collect();
         let probed = self.record.as_ref().and_then(|record| admitted(record, &self.local, self.incarnation));
         let probing = !probed.is_some_and(|node| node.probed) && self.has_unknown();
-        let mut survey = Survey { intent, to_stop, probing, groups: BTreeMap::new() };
+        let mut survey = Survey { intent, to_stop, probing, groups: BTreeMap::new(), pending_removal: None };
         for it in survey.intent.keys().filter_map(|id| self.resources.get(id)).filter(|it| it.position == 1) {
             survey.groups.insert(it.group.clone(), self.measure_progress(it, &survey));
+        }
+        if survey.intent.keys().any(|id| self.resources.get(id).is_some_and(|it| it.is_replacement)) {
+            survey.pending_removal = self.pending_removal(&survey);
         }
         (survey.intent.keys().cloned().collect(), survey)
     }

@@ -26,7 +26,7 @@ use hearth_scheduler::{Alive, Blocker, Destination, confined_groups, destination
 use hearth_types::{GroupId, GroupSpec, NodeName};
 
 pub use preview::Preview;
-pub use readiness::{CANNOT_FENCE, CANNOT_LOCK, Watchdog, cannot_fence_value};
+pub use readiness::{CANNOT_FENCE, CANNOT_LOCK, NO_CARRIER, Watchdog, cannot_fence_value};
 pub use risk::Risk;
 pub use summary::protection;
 pub use takeover::policy;

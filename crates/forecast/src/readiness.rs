@@ -13,6 +13,8 @@ use hearth_types::NodeName;
 pub const CANNOT_FENCE: &str = "cannot-fence";
 /// The attribute of a node that cannot use the disk of `tiebreaker disk`.
 pub const CANNOT_LOCK: &str = "cannot-lock-disk";
+/// The attribute of a node that has no link on any network, and reaches its peer only over a serial line or a disk.
+pub const NO_CARRIER: &str = "no-carrier";
 
 /// The kind of an armed watchdog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! What the surviving nodes would agree on after a node has lost power.
 
-use crate::readiness::{CANNOT_LOCK, Watchdog, failing_device};
+use crate::readiness::{CANNOT_LOCK, NO_CARRIER, Watchdog, failing_device};
 use crate::{Facts, Risk};
 use alloc::boxed::Box;
 use hearth_cib::{Entry, Record};
@@ -78,6 +78,10 @@ impl Facts<'_> {
             return Takeover::Halts(Risk::NoDiskLock { node: peer.clone() });
         }
 
+        if evidence.local_fault == Some(LocalFault::Isolated) {
+            return waits(Risk::UnfitStandby { node: peer.clone(), text: "has no link on any network".into() });
+        }
+
         let mut decision = decide(policy, Situation::Survivor, &evidence, LATER);
         if decision == Decision::Fence {
             if let Some(risk) = self.fencing_risk(peer, lost) {
@@ -108,8 +112,9 @@ impl Facts<'_> {
             self.settings.media.iter().any(|it| !matches!(it, Medium::Serial { .. } | Medium::Disk { .. }));
         let reset_at = (self.watchdogs.get(lost) == Some(&Watchdog::Hardware)).then_some(Timestamp::ZERO);
         let lock = DiskLock { lease_expires_at: Timestamp::ZERO, reset_at };
+        let isolated = self.record.attribute(peer, NO_CARRIER).map(|_| LocalFault::Isolated);
         PeerEvidence {
-            local_fault: self.view.without_disk.contains(peer).then_some(LocalFault::CannotWrite),
+            local_fault: self.view.without_disk.contains(peer).then_some(LocalFault::CannotWrite).or(isolated),
             size: ClusterSize::Pair,
             released: false,
             sign_of_life: None,

@@ -180,7 +180,11 @@ fn paths_and_times_change_in_steps() {
     });
     let edited = file(&bench, "a", "ha.cf");
     run(&bench, "a", &["apply", "--yes"], 6);
-    assert_eq!(["a", "b"].map(|node| file(&bench, node, "ha.cf")), [edited, original]);
+    assert_eq!(["a", "b"].map(|node| file(&bench, node, "ha.cf")), [original.clone(), original]);
+    assert_eq!(
+        std::fs::read_to_string(bench.cluster.lab.room("a").join("state/versions/replaced/ha.cf")).unwrap(),
+        edited
+    );
     assert_undisturbed(&bench, since);
 }
 

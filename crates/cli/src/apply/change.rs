@@ -179,6 +179,17 @@ fn review(cluster: &Cluster<'_>, goal: Goal, options: &ChangeOptions) -> Result<
     });
     let restarts: BTreeSet<&String> = checks.iter().flat_map(|(_, check)| &check.needs_restart).collect();
     let changes_nodes = old.as_ref().filter(|old| old.cluster.nodes != config.cluster.nodes);
+    let removes_path =
+        old.as_ref().is_some_and(|old| old.cluster.media.iter().any(|it| !config.cluster.media.contains(it)));
+    if let Some(node) = cluster
+        .history
+        .offline
+        .first()
+        .filter(|_| removes_path && bridge.is_none() && changes_nodes.is_none() && !options.force)
+    {
+        let text = format!("{node} is offline, and may have only the heartbeat path that this change removes");
+        return Err(refusal(text).help(format!("start {node} first, remove it, or add --force")));
+    }
     match &bridge {
         Some(bridge) => check_bridge(cluster, bridge, before, changes_nodes.is_some() || !restarts.is_empty())?,
         None => refuse_objections(&checks)?,

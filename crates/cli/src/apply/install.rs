@@ -51,22 +51,20 @@ struct Committer<'a> {
 
 /// Carries out `change`, and waits at most `timeout` for the resources.
 pub(super) fn install(cluster: &Cluster<'_>, change: &Change, timeout: Duration) -> Result<Installed, Trouble> {
-    let latest = cluster.history.versions.last();
-    let mut committer = Committer { cluster, latest: latest.map_or(0, |version| version.number) };
     let (node, before) = &change.before;
-    if latest.map(|version| cluster.fetch(version)).transpose()?.flatten().as_ref() != Some(before) {
-        committer.commit(VersionKind::Saved, node, before, "the files that were running before the next version")?;
-    }
+    let mut committer = Committer::after_saving(cluster, node, before)?;
     let local = &cluster.history.local;
     if let Some(bridge) = &change.bridge {
         let step = ConfigFiles { ha_cf: Some(bridge.ha_cf.clone()), ..before.clone() };
         committer.commit(VersionKind::Step, local, &step, &format!("intermediate step: {}", bridge.description))?;
         let within = PATHS_WITHIN + change.config.cluster.timing.deadtime;
         if let Err(refusal) = poll(within, || Ok(refuse_objections(&cluster.check(&change.files)?)))? {
-            committer.commit(VersionKind::Step, node, before, "intermediate step undone")?;
+            // This also replaces the edited files, with which a restarted daemon would lose its peers.
+            committer.commit(VersionKind::Applied, node, before, "intermediate step undone")?;
             let text = "the new heartbeat paths or times do not work, so the old ones were restored";
             return Err(Trouble::new(Exit::Configuration, text)
                 .help("check interfaces, addresses and firewalls; all nodes get the same ha.cf, so it needs a `ucast` line for each")
+                .help("your edited files are in /var/lib/hearth/versions/replaced")
                 .help(refusal.text));
         }
     }
@@ -88,7 +86,33 @@ pub(super) fn install(cluster: &Cluster<'_>, change: &Change, timeout: Duration)
     Ok(Installed { number, problem, reverted_as: Some(committer.latest), summary })
 }
 
-impl Committer<'_> {
+/// Adds the running files to the history before a change that `hearth apply` does not make, so that a rollback undoes only that change.
+/// Does nothing before the first version.
+pub(crate) fn save_running_files(socket: &std::path::Path) -> Result<(), Trouble> {
+    let cluster = Cluster::open(socket, true)?;
+    let local = &cluster.history.local;
+    if !cluster.history.versions.is_empty() && cluster.history.is_current {
+        Committer::after_saving(&cluster, local, &cluster.running(local)?)?;
+    }
+    Ok(())
+}
+
+impl<'a> Committer<'a> {
+    /// Commits the `running` files of `node` as a saved version, unless they are the latest version already.
+    fn after_saving(cluster: &'a Cluster<'a>, node: &str, running: &ConfigFiles) -> Result<Committer<'a>, Trouble> {
+        let latest = cluster.history.versions.last();
+        let mut committer = Committer { cluster, latest: latest.map_or(0, |version| version.number) };
+        if latest.map(|version| cluster.fetch(version)).transpose()?.flatten().as_ref() != Some(running) {
+            committer.commit(
+                VersionKind::Saved,
+                node,
+                running,
+                "the files that were running before the next version",
+            )?;
+        }
+        Ok(committer)
+    }
+
     /// Stores `files` on the online nodes, commits them as the next version, and waits until those nodes have installed it.
     fn commit(&mut self, kind: VersionKind, node: &str, files: &ConfigFiles, comment: &str) -> Result<(), Trouble> {
         let (cluster, id, number) = (self.cluster, random_id()?, self.latest + 1);

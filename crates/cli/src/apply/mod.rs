@@ -12,6 +12,7 @@ mod keys;
 mod verify;
 
 pub(crate) use history::{history, rollback};
+pub(crate) use install::save_running_files;
 pub(crate) use keys::key;
 
 use crate::trouble::{Exit, Trouble};

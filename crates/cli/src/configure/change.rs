@@ -310,6 +310,8 @@ impl<'a> Change<'a> {
         if !yes && !confirmed(can_ask)? {
             return Err(Trouble::new(Exit::False, "not confirmed: nothing was changed").help("in a script, add --yes"));
         }
+        // The change does not depend on the history, which needs root and protocol version 6.
+        let _ = crate::apply::save_running_files(self.socket);
         for _ in 0..ROUNDS {
             if crm_digest(&self.old) == crm_digest(&self.new) {
                 write_out("only comments differ, and `hearth configure` does not distribute comments\n")?;

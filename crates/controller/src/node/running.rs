@@ -8,6 +8,7 @@ use crate::resources::adoption::advance_adoption;
 use crate::resources::{executor_policy, note_executor};
 use crate::{Output, Severity};
 use hearth_cib::{Entry, ReportKind};
+use hearth_config::Medium;
 use hearth_executor::{AddressChange, ExecutorInput, ExecutorOutput, Rights};
 use hearth_types::{OpAction, ResourceId, Timestamp};
 
@@ -66,7 +67,12 @@ impl Node {
 
         self.resources.publish_blocked_starts(cluster, record, now);
         let cannot_lock = self.lease.disk_claim().has_error().then(|| "yes".to_owned());
+        // With only network paths the peer could not learn of it, and the write would only delay this node's stops.
+        let is_not_a_network = |it: &Medium| matches!(it, Medium::Serial { .. } | Medium::Disk { .. });
+        let is_heard = || cluster.config().cluster.media.iter().any(is_not_a_network);
+        let no_carrier = (self.lease.is_cut_off(cluster) && is_heard()).then(|| "yes".to_owned());
         let attributes = self.resources.attributes_mut();
+        attributes.set_local(cluster, now, hearth_forecast::NO_CARRIER, no_carrier);
         attributes.set_local(cluster, now, hearth_forecast::CANNOT_FENCE, self.fencing.unfenceable_nodes(cluster));
         attributes.set_local(cluster, now, hearth_forecast::CANNOT_LOCK, cannot_lock);
     }

@@ -282,7 +282,7 @@ mod tests {
         }
         let asian = "# 一一一一一一一一一一\nnode alpha beta\n";
         assert_eq!(text(&wide(asian, true, false)).as_deref(), Ok(asian), "a letter may end with a zero byte");
-        assert_eq!(text(b"# f\xfcr alle\nnode a\n").as_deref(), Ok("# f\u{fffd}r alle\nnode a\n"));
+        assert_eq!(text(b"# f\xfcr alle\nnode a\n").as_deref(), Ok("# f\u{fc}r alle\nnode a\n"));
     }
 
     #[test]

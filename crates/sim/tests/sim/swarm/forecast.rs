@@ -96,9 +96,11 @@ fn has_unscored_instance(status: &Status) -> bool {
         .any(|it| it.state != "started" && matches!(plain_name(&it.id), (name, false) if is_promotable(name)))
 }
 
-/// Returns true if the number of groups has decided between two nodes. That number depends on which group became free first.
-fn has_tie(world: &World) -> bool {
-    statuses(world).any(|status| status.groups.iter().any(|group| group.reason.contains("more groups")))
+/// Returns true if neither node is preferred for a group. The number of their groups then decides, and that depends on which group
+/// became free first.
+fn is_tie(group: &GroupView, nodes: [&Option<String>; 2]) -> bool {
+    !group.preferred.is_empty()
+        && nodes.iter().all(|node| node.as_ref().is_some_and(|node| !group.preferred.contains(node)))
 }
 
 /// Powers off each node in turn. Returns the first difference from the forecast, and counts the kinds of forecast that came true.
@@ -129,8 +131,9 @@ fn compare(mut world: World, counts: &[AtomicUsize; 2]) -> Option<String> {
         for group in status.groups.iter().filter(|group| group.state == "started") {
             let (loss, real) = (group.losses.iter().find(|loss| loss.node == *lost), owner(&after, status, group));
             // The manual names the two cases in which the node can differ. Even then, a promised failover must happen.
-            let is_open = has_unscored_instance(status) || has_tie(&after);
-            let runs_on = |node: &Option<String>| real == *node || (is_open && real.is_some());
+            let has_roles = status.groups.iter().any(|it| plain_name(&it.id).1);
+            let runs_on =
+                |node: &Option<String>| real == *node || (has_roles && real.is_some()) || is_tie(group, [node, &real]);
             let is_true = match loss {
                 None => runs_on(&group.node) || (real.is_none() && is_covered_by_other_instance(&after, group)),
                 Some(LossView { reason: None, successor, .. }) => runs_on(successor),
@@ -191,4 +194,10 @@ fn a_failing_fence_device_degrades_the_status_of_every_node() {
     }
     let record = world.site.machines[1].controller.as_ref().and_then(|it| it.record()).unwrap();
     assert_eq!(record.attribute(&"a".into(), "cannot-fence"), Some("b: switch-b"));
+}
+
+/// In this seed, the standby has lost both cables and is heard only over the disk. It would not take over.
+#[test]
+fn a_standby_without_any_link_is_no_standby() {
+    assert_eq!(compare(with_haresources(1046), &Default::default()), None);
 }
