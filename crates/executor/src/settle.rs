@@ -34,7 +34,7 @@ impl Hindrance {
         Some(Hindrance { reason: reason.into(), wait: None, is_lasting: false })
     }
 
-    fn lasting(reason: impl Into<String>) -> Option<Hindrance> {
+    pub(crate) fn lasting(reason: impl Into<String>) -> Option<Hindrance> {
         Some(Hindrance { reason: reason.into(), wait: None, is_lasting: true })
     }
 }

@@ -79,6 +79,12 @@ impl Executor {
                 };
                 return Some(Hindrance { reason, is_lasting: self.is_lasting(&wait), wait: Some(wait) });
             }
+            let is_paused = || self.record.as_ref().is_some_and(|record| record.maintenance_of(&it.group).is_some());
+            if it.left_off && it.state == State::Stopped && survey.intent(id) == Intent::Rest && is_paused() {
+                return Hindrance::lasting(format!(
+                    "{id} was not running at its last probe, and maintenance keeps it from being started"
+                ));
+            }
             let is_due = survey.intent(id) == Intent::Run || (self.is_banned_by_check(it) && self.wanted(id));
             let waits = matches!(it.state, State::Stopped | State::Gone) && is_due;
             waits.then(|| self.hindrance(now, it, survey)).flatten()

@@ -68,6 +68,9 @@ fn group_state(
     let kept_by_lost = !assigned && group.resources.iter().any(|it| record.waits_for_lost(it).is_some());
     if states.contains(&"blocked") || (holder_lost && states.contains(&"unknown")) || kept_by_lost {
         "blocked"
+    } else if record.maintenance_of(&group.id).is_some() && start_blocker(record, group).is_some() {
+        // In maintenance the owner reports no change of state, so the cluster state may still say that the group is running.
+        "blocked"
     } else if assigned && states.iter().all(|state| *state == "started") {
         "started"
     } else if states.contains(&"failed") {

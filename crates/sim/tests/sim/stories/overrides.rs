@@ -166,3 +166,17 @@ fn what_is_added_in_maintenance_keeps_running_where_it_is() {
     cluster.run(ms(3000));
     assert_eq!((running(&cluster, B), cluster.touched(B)), (vec!["mail", "shop"], 1), "{}", cluster.story());
 }
+
+/// Harm: after a power cut in maintenance, the standby reports a group as started that runs nowhere.
+#[test]
+fn a_group_that_stays_down_in_maintenance_is_blocked_on_every_node() {
+    let mut cluster = pair();
+    cluster.ask(A, Request::Maintenance { on: true, name: None, since: String::new(), since_ms: 0 });
+    cluster.run(ms(500));
+    [Act::PowerOff(A), Act::PowerOff(B), Act::Start(A), Act::Start(B)].iter().for_each(|act| cluster.act(act));
+    cluster.run(ms(8000));
+    assert!(!cluster.runs(A, "db") && !cluster.runs(B, "db"));
+    for node in [A, B] {
+        assert_eq!(cluster.status(node).groups[0].state, "blocked", "{}", cluster.story());
+    }
+}
