@@ -133,7 +133,7 @@ pub struct WhyNode {
     pub chosen: bool,
     /// Why, or why not.
     pub reason: String,
-    /// Its score in resources.crm; `None` for haresources, and from an older daemon.
+    /// The node's score in resources.crm; `None` for haresources, and from an older daemon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub score: Option<NodeScore>,
 }
@@ -150,9 +150,9 @@ pub struct NodeScore {
 /// One part of a score.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ScorePart {
-    /// Its value.
+    /// The value of this part.
     pub score: String,
-    /// Its source, in words.
+    /// The source of the value, in words.
     pub source: String,
     /// The name of the constraint, if the source is one.
     pub constraint: Option<String>,

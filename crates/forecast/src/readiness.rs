@@ -1,4 +1,4 @@
-//! What only a node itself can know about its readiness to take over.
+//! The faults that keep a node from taking over, and that only the node itself can see.
 //!
 //! Each node publishes these faults as attributes, so that every node computes the same forecast. Their names and values are a
 //! stored format.
@@ -19,7 +19,7 @@ pub const NO_CARRIER: &str = "no-carrier";
 /// The kind of an armed watchdog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Watchdog {
-    /// Its timeout proves that the node has been reset.
+    /// A hardware watchdog, whose timeout proves that the node has been reset.
     Hardware,
     /// softdog, which proves nothing (R-LEASE-7).
     Software,

@@ -1,4 +1,4 @@
-//! What the surviving nodes would agree on after a node has lost power.
+//! The cluster state that the surviving nodes would agree on after a node has lost power.
 
 use crate::readiness::{CANNOT_LOCK, NO_CARRIER, Watchdog, failing_device};
 use crate::{Facts, Risk};

@@ -1,4 +1,4 @@
-//! Where the daemon will run each group, and what the loss of a node would do, computed with the daemon's own code.
+//! Predicts the node of each group and the effect of the loss of a node, with the daemon's own code.
 
 use hearth_config::Config;
 use hearth_forecast::{Preview, Risk};
@@ -7,7 +7,7 @@ use hearth_scheduler::score::Why;
 use hearth_types::{GroupSpec, NodeName};
 use std::collections::BTreeMap;
 
-/// Where one group will run.
+/// The predicted nodes of one group.
 pub(super) struct Home<'a> {
     /// The nodes that can run it, in the order in which they are used.
     pub(super) nodes: Vec<&'a NodeName>,
@@ -24,7 +24,7 @@ pub(crate) struct Forecast<'a> {
     /// The nodes that are not witnesses.
     eligible: Vec<&'a NodeName>,
     first: Preview<'a>,
-    /// What the loss of each node would do to `first`.
+    /// The effects of the loss of each node on `first`.
     losses: hearth_forecast::Forecast,
     /// By node: the cluster after its loss, and after its return. Empty without resources.crm.
     failovers: BTreeMap<&'a NodeName, [Preview<'a>; 2]>,

@@ -10,7 +10,7 @@ use hearth_types::{GroupId, ResourceSpec};
 
 /// The agent that stands for `check::`.
 pub(super) const CHECK_AGENT: &str = "ocf:hearth:check";
-/// Its only parameter.
+/// The only parameter of that agent.
 pub(super) const CHECK_PARAMETER: &str = "test";
 
 /// Returns true if a text has one of the `hearth-` meta attributes.

@@ -54,7 +54,7 @@ pub enum GroupHealth {
     Failed,
 }
 
-/// What would happen to a group if a node lost power now.
+/// The effect on a group if a node lost power now.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LossView {
     /// The node that is assumed lost.
@@ -64,7 +64,7 @@ pub struct LossView {
     /// Why the group would be down or impaired; `None` if it would fail over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// What an operator can do about the reason, as a sentence.
+    /// The remedy, as a sentence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remedy: Option<String>,
     /// True if the reason follows from the configuration alone, and not from a fault or a command.

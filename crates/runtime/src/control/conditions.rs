@@ -14,7 +14,7 @@ const SUSTAINED: Duration = Duration::from_secs(10);
 /// A condition that holds.
 struct Observed {
     since: Timestamp,
-    /// It has lasted for [`SUSTAINED`].
+    /// The condition has lasted for [`SUSTAINED`].
     is_confirmed: bool,
     /// This node has sent its alert.
     is_sent: bool,
@@ -24,11 +24,11 @@ struct Observed {
 #[derive(Default)]
 pub(super) struct Conditions(BTreeMap<Condition, Observed>);
 
-/// What one status says about a condition.
+/// The state of a condition in one status.
 enum Finding {
-    /// It holds. The text describes it.
+    /// The condition holds, as the text describes.
     Holds(String),
-    /// It does not hold. The text reports its end.
+    /// The condition does not hold. The text reports its end.
     Over(String),
     /// The status cannot tell, for example while a group is being restarted.
     Unknown,

@@ -1,4 +1,4 @@
-//! Where the plan ends: the node of each group after all its steps, if every operation succeeds.
+//! The end of the plan: the node of each group after all its steps, if every operation succeeds.
 
 use super::Planner;
 use crate::Alive;
@@ -19,7 +19,7 @@ pub struct Destination {
     pub node: Option<NodeName>,
     /// The number of leading members that will run there.
     pub members: usize,
-    /// What keeps the group, or part of it, from running well.
+    /// The reason why the group, or part of it, will not run well.
     pub blocker: Option<Blocker>,
 }
 
