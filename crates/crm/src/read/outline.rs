@@ -12,7 +12,7 @@ const OMITTED: [&str; 6] = ["alert", "fencing_topology", "role", "user", "acl_ta
 const HEAD: usize = 3;
 
 /// Returns a text in crm syntax with one definition in each line, and without comments, alerts and parameters. It has the same
-/// [`crate::Rules`]. A fence device keeps only its name, its agent and its meta attributes.
+/// [`hearth_model::Rules`]. A fence device keeps only its name, its agent and its meta attributes.
 pub fn outline(text: &str) -> String {
     let all = definitions(text);
     let is = |it: &Definition, keyword: &str| it.words[0].eq_ignore_ascii_case(keyword);

@@ -3,10 +3,12 @@
 use super::Planner;
 use crate::Cause;
 use crate::management::management;
-use crate::targets::{Target, has_limits, missing_except};
+use crate::targets::{Target, has_limits, missing, missing_except};
 use crate::verdict::General;
+use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
+use alloc::vec;
 use hearth_cib::Entry;
 use hearth_model::graph::Management;
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec};
@@ -36,9 +38,8 @@ impl Planner<'_> {
 
     /// Returns the members that are enabled, are placed and have their predecessors.
     fn runnable_extent(&self, group: &GroupSpec, target: &Target) -> Extent {
-        let is_local = |first: &GroupId, needs| self.is_recovering_beside(group, first, needs);
-        let (members, lacking) =
-            (target.members, missing_except(target, &self.targets, self.included(group), is_local));
+        let (members, lacking) = (target.members, missing(target, &self.targets, self.included(group)));
+        let lacking = lacking.filter(|_| !self.recovers_locally(group));
         if let Some(lacking) = lacking.filter(|lacking| lacking.from <= members && lacking.from < group.resources.len())
         {
             return Extent { members: lacking.from, reason: Some(format!("{} must run before it", lacking.group)) };
@@ -55,16 +56,37 @@ impl Planner<'_> {
         Extent { members, reason: group.resources.get(members).map(reason) }
     }
 
-    /// Returns true if `first` stays on the node of `group`, and nothing keeps its first `needs` members from starting there.
+    /// Returns true if all that a group lacks is being restarted on its own node, and no stop of another group waits for it.
     ///
-    /// That node restarts both groups in order by itself. A limit would arrive after it has done so, and stop `group` once more.
-    fn is_recovering_beside(&self, group: &GroupSpec, first: &GroupId, needs: usize) -> bool {
+    /// That node restarts the groups in order by itself. A limit would arrive after it has done so, and stop `group` once more.
+    fn recovers_locally(&self, group: &GroupSpec) -> bool {
         let node_of = |id: &GroupId| self.record.assignments.get(id).map(|assignment| &assignment.node);
-        let Some((spec, target)) = self.record.model.group(first).zip(self.targets.get(first)) else { return false };
-        node_of(first).is_some_and(|node| node_of(&group.id) == Some(node) && target.node.as_ref() == Some(node))
-            && management(&self.record, self.view, spec) == Management::Managed
-            && self.included(spec) >= needs
-            && self.runnable_extent(spec, target).members >= needs
+        let Some(node) = node_of(&group.id) else { return false };
+        let is_beside = |id: &GroupId, needs: usize| {
+            let is_ready =
+                |spec| self.included(spec) >= needs && management(&self.record, self.view, spec) == Management::Managed;
+            node_of(id) == Some(node) && self.record.model.group(id).is_some_and(is_ready)
+        };
+
+        let (mut open, mut seen) = (vec![&group.id], BTreeSet::new());
+        while let Some(id) = open.pop() {
+            let Some((spec, target)) = self.record.model.group(id).zip(self.targets.get(id)) else { continue };
+            let included = self.included(spec);
+            if included == 0 {
+                continue;
+            }
+            if target.node.as_ref() != node_of(id) || target.members < included {
+                return false;
+            }
+            if missing(target, &self.targets, included).is_none() {
+                continue;
+            }
+            if node_of(id) != Some(node) || missing_except(target, &self.targets, included, is_beside).is_some() {
+                return false;
+            }
+            open.extend(target.ahead.iter().filter(|earlier| seen.insert(*earlier)));
+        }
+        self.included(group) > 0
     }
 
     fn disabled_reason(&self, member: &ResourceSpec) -> Option<String> {

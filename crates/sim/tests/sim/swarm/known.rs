@@ -7,7 +7,11 @@ use hearth_sim::crm;
 use hearth_sim::swarm::{draw, judge};
 
 /// Seeds of `crm::draw`, each with the fault that it shows.
-const CRM_FAILURES: [(u64, &str); 8] = [
+const CRM_FAILURES: [(u64, &str); 9] = [
+    (
+        56,
+        "after a blackout, a node promotes its instance while the DC is withdrawing the role, which it then gets again",
+    ),
     (124, "when maintenance ends, the stops of an optional order begin together"),
     (179, "the dependent of an unmanaged clone stops when the predecessor of that clone restarts"),
     (195, "an optional order of stops is not kept while the nodes shut down one after the other"),
