@@ -6,6 +6,8 @@ use hearth_control::{AttributeOf, AttributeView, Request, Status};
 
 /// The set of the agreed state's attributes that holds them, by group.
 const SET: &str = "hearth-outages";
+/// A peer dates an outage from the last heartbeat, which may precede this node's last observation by this much.
+const START_TOLERANCE_MS: u64 = 5000;
 /// An attribute holds so much.
 const LONGEST: usize = 1000;
 /// What a cause may take of that.
@@ -53,7 +55,8 @@ impl Availability {
             let is_missed = |it: &Outage| it.from_ms < to_ms && it.to_ms.is_some_and(|end| end > from_ms);
             for outage in told.into_iter().filter(is_missed) {
                 // The other node may have been off for longer, and this one saw the group running until `from_ms`.
-                learnt |= served.learn(Outage { from_ms: outage.from_ms.max(from_ms), ..outage });
+                let is_too_early = outage.from_ms.saturating_add(START_TOLERANCE_MS) < from_ms;
+                learnt |= served.learn(if is_too_early { Outage { from_ms, ..outage } } else { outage });
             }
         }
         learnt

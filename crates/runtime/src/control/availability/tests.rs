@@ -266,6 +266,20 @@ fn a_group_that_was_started_after_this_node_joined_was_down_until_then() {
     assert_eq!(served.views(BEGIN + 4 * HOUR)[0].year, 0.25);
 }
 
+/// Harm: two nodes show different durations, because one was frozen shortly after its last heartbeat.
+#[test]
+fn an_outage_keeps_the_start_that_the_peer_has_observed() {
+    let (there, back) = taken_over();
+    let start = there.views(back.wall_ms)[0].outages[0].from_ms;
+    let mut here = Availability::default();
+    here.look(&at(0, "started", "web1"));
+    here.look(&Status { wall_ms: start + 30, ..at(0, "started", "web1") });
+    here.paused(true);
+    here.paused(false);
+    here.look(&back);
+    assert_eq!(here.views(back.wall_ms)[0].outages, there.views(back.wall_ms)[0].outages);
+}
+
 /// Harm: an address is added at the front of a line, and the group's outages are forgotten.
 #[test]
 fn a_group_keeps_its_history_when_its_id_changes() {
