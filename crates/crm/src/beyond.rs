@@ -12,15 +12,15 @@ use hearth_model::{Model, OnFail, Operation, Role};
 pub struct Beyond {
     /// Byte range in the file.
     pub at: Range<usize>,
-    /// What, one line.
+    /// A one-line description of the difference.
     pub title: String,
     /// The way out.
     pub help: &'static str,
-    /// Without it nothing of the file can run as it was meant; else it is done in another way.
+    /// True if the file cannot run as intended. Otherwise hearthd runs it, but differently.
     pub is_refused: bool,
 }
 
-/// Everything that hearthd would do in another way than the file says, or not at all, in file order.
+/// Returns everything that hearthd would omit or do differently from the file, in file order.
 pub fn beyond_hearthd(model: &Model) -> Vec<Beyond> {
     let mut found = Vec::new();
     for unit in &model.units {

@@ -13,7 +13,7 @@ const LOSSES_SHOWN: usize = 8;
 const STANDBYS_SHOWN: usize = 3;
 
 impl View<'_> {
-    /// Returns the forecast, or `None` if this node cannot take part in a decision and so may have an outdated cluster state.
+    /// Returns the forecast, or `None` if this node cannot vote on decisions, because its cluster state may then be outdated.
     pub(super) fn forecast(&self, record: &Record, view: &Alive) -> Option<Forecast> {
         let cluster = self.cluster;
         if !cluster.has_quorum() || !self.lease.confirmed() {

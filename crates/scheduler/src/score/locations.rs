@@ -28,7 +28,7 @@ impl Cluster<'_> {
         self.written(node, name).is_some_and(is_true)
     }
 
-    /// Every wish of locations for an item: node, score, position of the constraint. `promoted`: those for that role.
+    /// Calls `found` with the node, score and constraint index of each preference. `promoted` selects those for that role.
     pub(crate) fn wishes(&self, locations: &[usize], promoted: bool, mut found: impl FnMut(usize, i32, usize)) {
         for at in locations {
             let Constraint::Location(location) = &self.model.constraints[*at] else { continue };
@@ -58,7 +58,7 @@ impl Cluster<'_> {
         }
     }
 
-    /// What locations say of an item, by node.
+    /// Computes the location scores of an item for each node.
     pub(crate) fn preferences(&self, item: usize, row: &mut [i32]) {
         row.fill(0);
         let item = &self.items[item];

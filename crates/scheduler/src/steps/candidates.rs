@@ -10,12 +10,12 @@ use hearth_types::{GroupSpec, NodeName};
 /// A node that a group might run on.
 pub(super) struct Candidate {
     pub(super) node: NodeName,
-    /// Its index in the cluster state; `None` if ha.cf lacks it.
+    /// The index of the node in the cluster state; `None` if ha.cf lacks it.
     pub(super) at: Option<usize>,
-    /// Its position in the group's list of nodes. All unlisted nodes share the position after the last.
+    /// The position of the node in the group's list of nodes. All unlisted nodes share the position after the last.
     pub(super) rank: usize,
     pub(super) obstacle: Option<Obstacle>,
-    /// Its tier for this group alone. It has a meaning only if there is no obstacle.
+    /// The tier of the node for this group alone. It has a meaning only if there is no obstacle.
     pub(super) tier: Tier,
 }
 
