@@ -98,7 +98,7 @@ impl Risk {
             Risk::NoDiskLock { node } => format!("`hearth status` on {node} shows the error."),
             Risk::UnfitStandby { node, .. } => return standby_remedy(record, group, node),
             Risk::Unscored { node } => format!("Check the replication to {node}."),
-            Risk::Constraints => format!("`hearth why {}` shows what speaks against each node.", group.id),
+            Risk::Constraints => format!("`hearth why {}` shows why each node is excluded.", group.id),
         })
     }
 }
