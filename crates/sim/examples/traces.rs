@@ -1,16 +1,23 @@
-//! What every output and every deadline of each seed come to, and what the daemons know at its end, one line a seed. Two
-//! builds that print the same first number decide the same; the second one also changes when a field is renamed.
-//! `cargo run -p hearth-sim --example traces FROM TO [NODES] > before`
+//! Prints one line for each seed: a hash of all outputs and deadlines, a hash of the daemons' final state, and the number of
+//! violations. Two builds with equal first hashes decide the same. The second hash also changes when a field is renamed.
+//!
+//! `cargo run -p hearth-sim --example traces [crm] FROM TO [NODES] > before`; `crm` selects the generator of crm configurations.
 
-use hearth_sim::swarm::{draw, run};
+use hearth_sim::{crm, swarm};
 
 fn main() {
-    let mut words = std::env::args().skip(1).filter_map(|word| word.parse::<u64>().ok());
-    let (from, to) = (words.next().unwrap_or(0), words.next().unwrap_or(100));
-    let nodes = words.next().map(|nodes| nodes as usize);
+    let is_crm = std::env::args().any(|argument| argument == "crm");
+    let mut numbers = std::env::args().skip(1).filter_map(|argument| argument.parse::<u64>().ok());
+    let (from, to) = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(100));
+    let nodes = numbers.next().map(|nodes| nodes as usize);
     for seed in from..to {
-        let verdict = run(&draw(seed, nodes), None, true);
-        let (outputs, state) = verdict.trace.map(|trace| (trace.outputs, trace.state)).unwrap_or_default();
-        println!("{seed} {outputs:016x} {state:016x} {}", verdict.complaints.len());
+        let (trace, violations) = if is_crm {
+            crm::trace(&crm::draw(seed, nodes))
+        } else {
+            let verdict = swarm::run(&swarm::draw(seed, nodes), None, true);
+            (verdict.trace, verdict.complaints.len())
+        };
+        let (outputs, state) = trace.map(|trace| (trace.outputs, trace.state)).unwrap_or_default();
+        println!("{seed} {outputs:016x} {state:016x} {violations}");
     }
 }

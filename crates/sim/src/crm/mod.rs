@@ -24,6 +24,6 @@ pub use gaps::{KNOWN_GAPS, KnownGap};
 pub use journal::{Action, Ending, Entry, Fact, Instance};
 pub use judge::{Judge, Kind, Violation};
 pub use parse::{CrmFile, FullyInstalled};
-pub use play::{Outcome, Plan, new_world, play};
+pub use play::{Outcome, Plan, new_world, play, trace};
 pub use report::{report, shrink};
 pub use service::Params;

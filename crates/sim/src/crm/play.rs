@@ -7,7 +7,7 @@ use super::judge::{Judge, Kind, Violation};
 use crate::check::Checkers;
 use crate::faults::features::{self, Features};
 use crate::layout::{Layout, LinkKind, ms};
-use crate::{Act, FeatureAct, Mutant, Rng, World, story};
+use crate::{Act, FeatureAct, Mutant, Rng, Trace, World, story};
 use hearth_control::{Request, ResourceAction, Status};
 use hearth_types::Timestamp;
 use std::time::Duration;
@@ -68,6 +68,15 @@ pub fn play(plan: &Plan, mutant: Option<Mutant>) -> Outcome {
     })
 }
 
+/// Plays the plan, and returns the hashes of the daemons' outputs and the number of violations.
+pub fn trace(plan: &Plan) -> (Option<Trace>, usize) {
+    let mut player = Player::new(plan, None);
+    player.world.hash_outputs();
+    let violations = player.run().violations.len();
+    player.world.close();
+    (player.world.trace, violations)
+}
+
 /// Returns fenced nodes with this resources.crm, whose OCF agents keep a journal. No daemon is started.
 pub fn new_world(crm: &str, nodes: usize, seed: u64, driver_monitors: bool, mutant: Option<Mutant>) -> World {
     world_of(new_layout(nodes, driver_monitors), crm, seed, mutant)
@@ -119,7 +128,7 @@ impl Player<'_> {
         Player { plan, world, judge, design, rng, judged: 0, active_at: Timestamp::ZERO, overridden: None }
     }
 
-    fn run(mut self) -> Outcome {
+    fn run(&mut self) -> Outcome {
         let mut episodes = vec![Episode::from(Event::Return)];
         for episode in &self.plan.episodes {
             episodes.push(episode.clone());
