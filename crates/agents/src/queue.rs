@@ -3,7 +3,7 @@
 
 use crate::cancel::Cancel;
 use crate::script::Scripts;
-use hearth_types::{OpAction, OpRequest, ResourceId, plain_name};
+use hearth_types::{OpAction, OpRequest, ResourceId};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -36,12 +36,9 @@ impl Queue {
     pub(crate) fn of(scripts: &Scripts, request: &OpRequest) -> Arc<Queue> {
         static QUEUES: Mutex<BTreeMap<(PathBuf, ResourceId), Weak<Queue>>> = Mutex::new(BTreeMap::new());
         let resource = &request.resource;
-        let id = match resource.is_copy()
-            && resource.instance_number().is_none()
-            && !resource.is_copy_of_another(scripts.node.as_str())
-        {
-            true => plain_name(resource.id.as_str()).0.into(),
-            false => resource.id.clone(),
+        let id = match resource.is_numbered() || resource.belongs_to_other_node(scripts.node.as_str()) {
+            true => resource.id.clone(),
+            false => resource.primitive().into(),
         };
         let mut queues = QUEUES.lock().unwrap_or_else(PoisonError::into_inner);
         let entry = queues.entry((scripts.ha_dir.clone(), id)).or_default();

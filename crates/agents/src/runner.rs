@@ -122,7 +122,7 @@ impl Agents {
 
     async fn dispatch(&self, request: &OpRequest, cancel: &mut Cancel, remark: &mut Option<String>) -> OpOutcome {
         let is_agent = || matches!(ScriptName::of(&request.resource.agent), ScriptName::Ocf { .. });
-        if request.resource.is_copy_of_another(self.scripts.node.as_str()) {
+        if request.resource.belongs_to_other_node(self.scripts.node.as_str()) {
             // What is found here is the copy of this node.
             return match request.action {
                 OpAction::Probe | OpAction::Monitor => OpOutcome::NotRunning,

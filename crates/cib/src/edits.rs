@@ -19,6 +19,6 @@ impl Model {
             (!new.owns.is_disjoint(&old.owns), shared_args, shared_prefix)
         };
         let added = self.resources().map(|(_, spec)| spec).filter(|spec| before.resource(&spec.id).is_none());
-        added.filter(|new| new.agent == old.agent && new.is_copy() == old.is_copy()).max_by_key(similarity)
+        added.filter(|new| new.agent == old.agent && new.is_cloned() == old.is_cloned()).max_by_key(similarity)
     }
 }

@@ -33,7 +33,7 @@ impl Record {
         let agreed = AgreedGraph::compile(source.clone());
         let is_observed = |id: &ResourceId| {
             self.spec(id).is_some_and(|spec| {
-                (spec.is_right() && self.wire_version >= MARKS_ROLES_FROM)
+                (spec.is_promoted_role() && self.wire_version >= MARKS_ROLES_FROM)
                     || agreed.graph().edges(spec).is_some_and(|it| it.is_observed)
             })
         };

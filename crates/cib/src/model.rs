@@ -6,8 +6,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Deref;
-use hearth_model::graph::{Vertex, vertex_name};
-use hearth_types::{GroupId, GroupSpec, ResourceId, ResourceModel, ResourceSpec, copy_name, promoted_name};
+use hearth_model::graph::Vertex;
+use hearth_types::{GroupId, GroupSpec, Instance, ResourceId, ResourceModel, ResourceSpec};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// A model as the record holds it. It is never changed, only replaced; copies share it.
@@ -47,12 +47,9 @@ impl Model {
 
     /// Returns the instances of a vertex, each as its group and its position there.
     pub fn instances<'a>(&'a self, vertex: &'a Vertex) -> impl Iterator<Item = (&'a GroupSpec, usize)> {
-        let name = vertex.resource.as_str();
-        let prefix = if vertex.promoted { promoted_name(name, 0) } else { copy_name(name, "") };
-        let following = self.0.resources.range(ResourceId::from(prefix.as_str())..);
-        let suffixed = following.take_while(move |(id, _)| id.as_str().starts_with(&prefix)).map(|(_, place)| *place);
-        let places = self.place(&name.into()).into_iter().chain(suffixed);
-        let is_instance = move |place: &(usize, usize)| vertex_name(self.at(*place).1) == (name, vertex.promoted);
+        let suffixed = self.0.resources.range(Instance::id_range(&vertex.resource, vertex.promoted));
+        let places = self.place(&vertex.resource.as_str().into()).into_iter().chain(suffixed.map(|(_, place)| *place));
+        let is_instance = move |place: &(usize, usize)| vertex.includes(self.at(*place).1);
         places.filter(is_instance).map(|(group, position)| (&self.groups[group], position))
     }
 

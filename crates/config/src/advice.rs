@@ -8,7 +8,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
 use hearth_crm::definitions;
-use hearth_types::{ResourceKind, ResourceSpec, plain_name};
+use hearth_types::{ResourceKind, ResourceSpec};
 
 /// Warnings about good files, for whoever is about to use them: what is not protected, and what Heartbeat did otherwise.
 pub fn advice(sources: &Sources, config: &Config) -> Vec<Complaint> {
@@ -19,7 +19,7 @@ pub fn advice(sources: &Sources, config: &Config) -> Vec<Complaint> {
     } else if config.cluster.nodes.len() > 1 {
         unfenced(sources, config, &mut report);
         // `auto_failback` does not apply to resources.crm.
-        if config.resources.groups.iter().any(|group| !config.rules.names(plain_name(group.id.as_str()).0)) {
+        if config.resources.groups.iter().any(|group| !config.rules.names(group.unit())) {
             failback(sources, &mut report);
         }
     }
@@ -34,7 +34,7 @@ pub fn place_of(sources: &Sources, resource: &ResourceSpec) -> (FileKind, Option
     let word =
         found.find(|word| word.text == id || id.strip_prefix(word.text).is_some_and(|rest| rest.starts_with('#')));
     let defines = |words: &[String]| {
-        words.len() > 2 && words[0].eq_ignore_ascii_case("primitive") && words[1] == plain_name(id).0
+        words.len() > 2 && words[0].eq_ignore_ascii_case("primitive") && words[1] == resource.primitive()
     };
     match definitions(sources.crm.as_deref().unwrap_or("")).into_iter().find(|it| defines(&it.words)) {
         Some(definition) => (FileKind::Crm, Some(definition.spans[1].clone())),

@@ -26,7 +26,7 @@ fn encoded(value: &(impl Serialize + ?Sized)) -> usize {
 /// Returns the bytes that a group takes: its definition, and for each resource an allowance for its assignment with the
 /// reason, its may-be-active flag and its state on each node that it has run on. `node` is the length of the longest node name.
 fn group_bytes(group: &GroupSpec, node: usize, node_count: usize) -> usize {
-    let more_nodes = if group.is_copy() { 0 } else { node_count.min(VISITED_NODES) - 2 };
+    let more_nodes = if group.is_instance() { 0 } else { node_count.min(VISITED_NODES) - 2 };
     let state =
         |spec: &ResourceSpec| 220 + 5 * encoded(&spec.id) + 4 * node + more_nodes * (20 + encoded(&spec.id) + node);
     encoded(group) + group.resources.iter().map(state).sum::<usize>()

@@ -49,7 +49,7 @@ fn make_stateless(resource: &mut ResourceSpec) -> bool {
     stateless.owns.clear();
     let is_service = resource.kind == ResourceKind::Script
         && resource.owns.iter().all(|key| key.starts_with("script:"))
-        && !resource.is_right()
+        && !resource.is_promoted_role()
         && !is_built_in(&resource.agent)
         // A site's own script called `check` is told from the built-in check only by its key.
         && stateless.is_check() == resource.is_check();

@@ -23,8 +23,8 @@ enum Service {
 
 impl Service {
     fn of(spec: &ResourceSpec) -> Service {
-        let name = if spec.instance_number().is_some() { spec.id.as_str() } else { spec.primitive() };
-        if spec.is_right() {
+        let name = if spec.is_numbered() { spec.id.as_str() } else { spec.primitive() };
+        if spec.is_promoted_role() {
             Service::Promoted(name.into())
         } else if spec.kind == ResourceKind::Script || spec.owns.is_empty() {
             Service::Started(name.into())
@@ -54,7 +54,7 @@ impl Agents {
     }
 
     pub(crate) fn is_running(&self, spec: &ResourceSpec) -> bool {
-        !spec.is_copy_of_another(self.node.as_str()) && self.running.contains(&Service::of(spec))
+        !spec.belongs_to_other_node(self.node.as_str()) && self.running.contains(&Service::of(spec))
     }
 
     pub(crate) fn crash(&mut self, spec: &ResourceSpec) {
@@ -74,7 +74,7 @@ impl Agents {
     /// Carries out a request. Returns its outcome, and whether the real runner would have called the agent.
     pub(crate) fn run(&mut self, request: &OpRequest, can_reload: CanReload<'_>) -> (OpOutcome, bool) {
         let spec = &request.resource;
-        let is_local = !spec.is_copy_of_another(self.node.as_str());
+        let is_local = !spec.belongs_to_other_node(self.node.as_str());
         if let Some(code) = self.faults.remove(&Service::of(spec)).filter(|_| request.action == OpAction::Monitor) {
             return (OpOutcome::Failed { code: Some(code), message: String::new() }, true);
         }
@@ -83,7 +83,7 @@ impl Agents {
             OpAction::Reload if !can_reload(spec, &request.options.changed) => {
                 return (OpOutcome::Failed { code: Some(UNIMPLEMENTED), message: String::new() }, false);
             }
-            OpAction::Reload if spec.is_right() => return (OpOutcome::Ok, false),
+            OpAction::Reload if spec.is_promoted_role() => return (OpOutcome::Ok, false),
             OpAction::Start | OpAction::MigrateFrom if is_local => drop(self.running.insert(Service::of(spec))),
             OpAction::Stop | OpAction::MigrateTo if is_local => {
                 if let Service::Started(name) = Service::of(spec) {

@@ -13,8 +13,7 @@ use hearth_executor::{Executor, ExecutorInput, ExecutorOutput, Rights};
 use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
 use hearth_scheduler::{Alive, Course};
 use hearth_types::{
-    Incarnation, Index, NodeName, OnFail, OpAction, OpRequest, OpResult, ResourceId, ResourceSpec, Timestamp,
-    copy_name, plain_name, promoted_name,
+    Incarnation, Index, Instance, NodeName, OnFail, OpAction, OpRequest, OpResult, ResourceId, ResourceSpec, Timestamp,
 };
 
 /// The duration of every operation.
@@ -146,7 +145,7 @@ impl<'a> Cluster<'a> {
             Event::Configure(config) => self.configure(config)?,
             Event::Wait(time) => duration = time.max(QUIET),
             Event::Crash(name, on) => {
-                let specs = self.record.model.resources().filter(|(_, spec)| plain_name(spec.id.as_str()).0 == name);
+                let specs = self.record.model.resources().filter(|(_, spec)| spec.primitive() == name);
                 for (_, spec) in specs {
                     self.nodes.iter_mut().filter(|node| node.name == *on).for_each(|node| node.agents.crash(spec));
                 }
@@ -284,16 +283,16 @@ impl<'a> Cluster<'a> {
 
     /// Sets the promotion score that the agent of a promotable clone is expected to report when its instance starts.
     fn assume_score(&mut self, index: usize, spec: &ResourceSpec) {
-        let (name, is_role) = plain_name(spec.id.as_str());
+        let name = spec.primitive();
         let has_score = |node: &Node| self.record.promotion_score(name, &node.name).is_some();
-        if is_role
-            || self.record.model.resource(&promoted_name(name, 0).into()).is_none()
+        if spec.is_promoted_role()
+            || self.record.model.resource(&Instance::Promoted(0).id(name)).is_none()
             || has_score(&self.nodes[index])
         {
             return;
         }
         let runs_without_score = |node: &Node| {
-            let instance = self.record.spec(&copy_name(name, node.name.as_str()).into());
+            let instance = self.record.spec(&Instance::OnNode(node.name.as_str()).id(name));
             instance.is_some_and(|instance| instance.id != spec.id && node.agents.is_running(instance))
                 && !has_score(node)
         };

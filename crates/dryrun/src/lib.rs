@@ -24,7 +24,7 @@ use hearth_model::Rules;
 use hearth_scheduler::Alive;
 use hearth_types::{
     EpochName, FailurePolicy, Incarnation, NEWEST_WIRE_VERSION, NodeIdentity, NodeName, OpAction, OpRequest,
-    ResourceId, ResourceSpec, plain_name,
+    ResourceId, ResourceSpec,
 };
 use serde::Deserialize;
 
@@ -96,15 +96,14 @@ pub struct Call {
 impl Call {
     /// Returns the resource's name as it is configured, without the suffix of a clone instance or promoted role.
     pub fn resource(&self) -> &str {
-        let resource = &self.request.resource;
-        if resource.is_copy() { plain_name(resource.id.as_str()).0 } else { resource.id.as_str() }
+        self.request.resource.primitive()
     }
 
     /// Returns the name of the action, such as `start`, `promote` or `reload`.
     pub fn action(&self) -> String {
         match self.request.action {
-            OpAction::Start if self.request.resource.is_right() => "promote".into(),
-            OpAction::Stop if self.request.resource.is_right() => "demote".into(),
+            OpAction::Start if self.request.resource.is_promoted_role() => "promote".into(),
+            OpAction::Stop if self.request.resource.is_promoted_role() => "demote".into(),
             action => alloc::format!("{action}"),
         }
     }

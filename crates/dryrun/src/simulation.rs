@@ -174,7 +174,7 @@ impl Simulation {
         let specs = model.resources().map(|(_, spec)| spec).filter(|spec| spec.primitive() == resource);
         let running: Vec<&ResourceSpec> = specs.filter(|spec| self.cluster.is_running(spec, &node)).collect();
         // The monitor of the promoted role replaces that of its instance.
-        if let Some(spec) = running.into_iter().max_by_key(|spec| spec.is_right()) {
+        if let Some(spec) = running.into_iter().max_by_key(|spec| spec.is_promoted_role()) {
             self.cluster.fail(spec, &node, code);
         }
         self.settle();
@@ -247,7 +247,7 @@ impl Simulation {
             let Some((nodes, role)) = known.filter(|_| counts) else { continue };
             let instance = nodes.entry(self.spelling(node)).or_insert(Instance { role: *role, is_blocked: false });
             instance.is_blocked |= policy == Some(OnFail::Block);
-            if spec.is_right() {
+            if spec.is_promoted_role() {
                 instance.role = Role::Promoted;
             }
         }

@@ -5,8 +5,8 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use alloc::{format, vec};
 use hearth_cib::Record;
-use hearth_model::graph::{Action, Edge, Strength, Vertex, vertex_name};
-use hearth_types::{NodeName, OpAction, ResourceId, copy_name};
+use hearth_model::graph::{Action, Edge, Strength, Vertex};
+use hearth_types::{Instance, NodeName, OpAction, ResourceId};
 
 use crate::Executor;
 use crate::local::{Local, State};
@@ -58,7 +58,7 @@ impl Executor {
         let copy = || self.copy_of_role(it).filter(|copy| !self.is_up(copy, survey));
         // Two rights to be promoted on one node would act on the same process.
         let is_rival = |role: &&Local| role.spec.id != it.spec.id && (role.holds() || role.is_changing());
-        let role = || self.roles_of(it).find(|role| it.spec.is_right() && is_rival(role));
+        let role = || self.roles_of(it).find(|role| it.spec.is_promoted_role() && is_rival(role));
         if let Some(other) = copy().or_else(role) {
             return Some(Wait::on(other));
         }
@@ -173,7 +173,7 @@ impl Executor {
         let mut open = vec![(it, true)];
         while let Some((next, with_group)) = open.pop() {
             let later = self.beside(next).take_while(|_| with_group).filter(|other| other.position > next.position);
-            let roles = self.roles_of(next).filter(|_| !next.spec.is_right());
+            let roles = self.roles_of(next).filter(|_| !next.spec.is_promoted_role());
             let is_order = |edge: &&Edge| edge.action == Action::Stop && edge.strength != Strength::Exclusive;
             let ordered = self.edges_before(next, Action::Stop).iter().filter(is_order).flat_map(|edge| {
                 self.instances(&edge.other).into_iter().map(|other| (other, edge.strength == Strength::Mandatory))
@@ -182,7 +182,7 @@ impl Executor {
                 if matches(other, mandatory) {
                     return Some(other);
                 }
-                let has_more = other.group != next.group || !self.graph.is_empty() || other.spec.is_copy();
+                let has_more = other.group != next.group || !self.graph.is_empty() || other.spec.is_cloned();
                 if is_deep && mandatory && has_more && !other.holds() && seen.insert(&other.spec.id) {
                     open.push((other, other.group != next.group));
                 }
@@ -195,9 +195,7 @@ impl Executor {
     pub(crate) fn loses_predecessor(&self, it: &Local) -> bool {
         let takes_along = |edge: &Edge| {
             let instances = self.instances(&edge.other);
-            let stays = |other: &&Local| {
-                other.effect == Effect::None && other.holds() && other.spec.instance_number().is_some()
-            };
+            let stays = |other: &&Local| other.effect == Effect::None && other.holds() && other.spec.is_numbered();
             instances.iter().any(|other| match other.effect {
                 Effect::None => false,
                 Effect::Interrupts => true,
@@ -216,7 +214,7 @@ impl Executor {
 
     /// Returns the actions that an action on a resource waits for.
     pub(crate) fn edges_before(&self, it: &Local, action: Action) -> &[Edge] {
-        let edges = self.graph.edges(&it.spec).filter(|_| !it.spec.is_copy_of_another(self.local.as_str()));
+        let edges = self.graph.edges(&it.spec).filter(|_| !it.spec.belongs_to_other_node(self.local.as_str()));
         edges.map_or(&[], |edges| edges.before(action))
     }
 
@@ -229,7 +227,7 @@ impl Executor {
     pub(crate) fn instances(&self, vertex: &Vertex) -> Vec<&Local> {
         let ids = self.instance_ids(vertex, &self.local);
         let known = ids.iter().filter_map(|id| self.resources.get(id));
-        known.filter(|it| vertex_name(&it.spec) == (&vertex.resource, vertex.promoted)).collect()
+        known.filter(|it| vertex.includes(&it.spec)).collect()
     }
 
     /// Returns the ids that an instance of a vertex can have on a node.
@@ -237,12 +235,9 @@ impl Executor {
         match vertex.promoted {
             true => self.rights(&vertex.resource),
             false => {
-                let prefix = copy_name(&vertex.resource, "");
-                let instances = self.resources.range(ResourceId::from(prefix.as_str())..);
-                let instances = instances.take_while(|(id, _)| id.as_str().starts_with(&prefix));
-                let numbered =
-                    instances.filter(|(_, it)| it.spec.instance_number().is_some()).map(|(id, _)| id.clone());
-                let own = [vertex.resource.as_str().into(), copy_name(&vertex.resource, node.as_str()).into()];
+                let instances = self.resources.range(Instance::id_range(&vertex.resource, false));
+                let numbered = instances.filter(|(_, it)| it.spec.is_numbered()).map(|(id, _)| id.clone());
+                let own = [vertex.resource.as_str().into(), Instance::OnNode(node.as_str()).id(&vertex.resource)];
                 own.into_iter().chain(numbered).collect()
             }
         }

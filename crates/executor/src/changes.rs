@@ -37,7 +37,7 @@ pub(crate) fn changed_parameters(one: &ResourceSpec, other: &ResourceSpec) -> Ve
 impl Local {
     /// Returns true if the resource is running with an outdated definition. A promoted role follows its clone instance instead.
     pub(crate) fn changed(&self) -> bool {
-        self.running.as_ref().is_some_and(|running| !same_thing(running, &self.spec)) && !self.spec.is_right()
+        self.running.as_ref().is_some_and(|running| !same_thing(running, &self.spec)) && !self.spec.is_promoted_role()
     }
 
     /// Returns true if only a restart can apply the new definition.

@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use hearth_cib::Record;
-use hearth_model::graph::{Graph, vertex_name};
+use hearth_model::graph::Graph;
 use hearth_types::{GroupId, Incarnation, NodeName, ResourceId, ResourceSpec};
 
 use crate::changes::same_thing;
@@ -36,7 +36,7 @@ impl Executor {
         }
         *is_active = true;
         let held = self.resources.values().filter(|it| it.is_held());
-        let active: BTreeSet<&str> = held.map(|it| vertex_name(&it.spec).0).collect();
+        let active: BTreeSet<&str> = held.map(|it| it.spec.primitive()).collect();
         self.graph = graph.with_orphans_of(&self.graph, |name| active.contains(name));
         true
     }

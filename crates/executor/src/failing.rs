@@ -148,7 +148,7 @@ impl Executor {
             let actions = [OpAction::Monitor, OpAction::Start, OpAction::Stop];
             actions.into_iter().any(|action| self.has_failed_with(id, action, OnFail::Stop))
         };
-        let roles = self.roles_of(it).filter(|_| !it.spec.is_right()).map(|role| &role.spec.id);
+        let roles = self.roles_of(it).filter(|_| !it.spec.is_promoted_role()).map(|role| &role.spec.id);
         if let Some(failed) = core::iter::once(id).chain(roles).find(|id| halts(id)) {
             return Some(failed.clone());
         }

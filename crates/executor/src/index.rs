@@ -293,7 +293,7 @@ impl Executor {
     /// Adds the groups that may be able to act because of a change in these.
     fn add_related(&mut self, groups: &mut BTreeSet<GroupId>) {
         let ids = self.members_of(groups);
-        for it in ids.iter().filter_map(|id| self.resources.get(id)).filter(|it| it.spec.is_copy()) {
+        for it in ids.iter().filter_map(|id| self.resources.get(id)).filter(|it| it.spec.is_cloned()) {
             groups.extend(self.roles_of(it).chain(self.copy_of_role(it)).map(|other| other.group.clone()));
         }
         if !self.index.waiters.is_empty() {

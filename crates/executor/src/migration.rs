@@ -95,7 +95,7 @@ impl Executor {
     /// The specification with what the agent is told of the two nodes.
     pub(crate) fn with_nodes(&self, id: &ResourceId, spec: &Arc<ResourceSpec>) -> Arc<ResourceSpec> {
         let it = self.record.as_ref().and_then(|record| record.migrations.get(id));
-        it.map_or_else(|| spec.clone(), |it| Arc::new(spec.on_its_way(it.from.as_str(), it.to.as_str())))
+        it.map_or_else(|| spec.clone(), |it| Arc::new(spec.with_migration(it.from.as_str(), it.to.as_str())))
     }
 
     /// One half has ended. What comes of it follows when the record knows.

@@ -36,7 +36,7 @@ impl Executor {
     /// Returns the demotion on another node that a running replica must wait for. Otherwise the primary would acknowledge writes
     /// that no replica has.
     fn pending_demotion(&self, record: &Record, it: &Local) -> Option<Wait> {
-        let is_replica = it.spec.is_copy() && !it.spec.is_right() && it.state == State::Running;
+        let is_replica = it.spec.is_cloned() && !it.spec.is_promoted_role() && it.state == State::Running;
         let role = is_replica.then(|| Vertex { promoted: true, ..Vertex::of(&it.spec) })?;
         let (_, node) = self.expected_elsewhere(record, &role, Action::Stop)?;
         let reason = format!("it is waiting for {} to be demoted on {node}", role.resource);
@@ -86,7 +86,8 @@ impl Executor {
         let mut has_doubts = None;
         for id in ids {
             let Some((it, record)) = self.resources.get(id).zip(self.record.as_ref()) else { continue };
-            let is_observed = it.spec.is_right() || self.graph.edges(&it.spec).is_some_and(|edges| edges.is_observed);
+            let is_observed =
+                it.spec.is_promoted_role() || self.graph.edges(&it.spec).is_some_and(|edges| edges.is_observed);
             let agreed = record.outlook(id, &self.local);
             let is_reported = record.wire_version >= OVERRIDES_FROM && record.flag(id, &self.local).is_some();
             if !is_reported || (!is_observed && agreed.is_none()) || it.state == State::Unknown {

@@ -105,7 +105,7 @@ impl Executor {
         let peers = move || record.node_order.iter().filter(move |node| **node != self.local);
         let own = Vertex::of(&it.spec);
         let serves = |node: &NodeName| self.instance_ids(&own, node).iter().any(|id| record.is_started(id, node));
-        let vertices = if it.spec.is_copy() && peers().any(serves) { &[] } else { self.remote_vertices(it) };
+        let vertices = if it.spec.is_cloned() && peers().any(serves) { &[] } else { self.remote_vertices(it) };
         peers().filter(|node| record.is_admitted(node)).flat_map(move |node| {
             let ids = vertices.iter().flat_map(move |vertex| self.instance_ids(vertex, node));
             let active = ids.filter(move |id| record.flag(id, node).is_some());

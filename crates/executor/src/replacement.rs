@@ -4,7 +4,7 @@
 
 use alloc::vec::Vec;
 use hearth_model::graph::Action;
-use hearth_types::{ResourceId, ResourceKind, ResourceSpec, copy_name};
+use hearth_types::{Instance, ResourceId, ResourceKind, ResourceSpec};
 
 use crate::Executor;
 use crate::blocker::Wait;
@@ -14,10 +14,10 @@ use crate::survey::Survey;
 impl Executor {
     /// Returns the id that the same service has on this node after a primitive has become a clone, or the reverse.
     fn other_id(&self, spec: &ResourceSpec) -> Option<ResourceId> {
-        match spec.is_copy() {
-            true if spec.is_right() || spec.is_copy_of_another(self.local.as_str()) => None,
+        match spec.is_cloned() {
+            true if spec.is_promoted_role() || spec.belongs_to_other_node(self.local.as_str()) => None,
             true => Some(spec.primitive().into()),
-            false => Some(copy_name(spec.id.as_str(), self.local.as_str()).into()),
+            false => Some(Instance::OnNode(self.local.as_str()).id(spec.id.as_str())),
         }
     }
 

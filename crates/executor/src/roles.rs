@@ -1,7 +1,7 @@
 //! The relation between a clone instance on this node and the rights to be promoted.
 
 use alloc::vec::Vec;
-use hearth_types::{OnFail, OpAction, OpOutcome, ResourceId, copy_name, plain_name, promoted_name};
+use hearth_types::{Instance, OnFail, OpAction, OpOutcome, ResourceId};
 
 use crate::Executor;
 use crate::local::{Local, State, Why};
@@ -10,22 +10,24 @@ impl Executor {
     /// The rights to be promoted of a resource.
     pub(crate) fn rights(&self, name: &str) -> Vec<ResourceId> {
         // One that was removed by lowering `promoted-max` may outlast another one with a lower number.
-        let first = ResourceId::from(promoted_name(name, 0));
-        let named = self.resources.range(&first..).take_while(|(id, _)| id.as_str().starts_with(first.as_str()));
-        named.filter(|(id, _)| plain_name(id.as_str()) == (name, true)).map(|(id, _)| id.clone()).collect()
+        let named = self.resources.range(Instance::id_range(name, true));
+        named
+            .filter(|(_, it)| it.spec.is_promoted_role() && it.spec.primitive() == name)
+            .map(|(id, _)| id.clone())
+            .collect()
     }
 
     /// Returns the rights to be promoted that belong to a local clone instance, or to the same clone as a right.
     pub(crate) fn roles_of(&self, it: &Local) -> impl Iterator<Item = &Local> {
-        let is_local = it.spec.is_copy() && !it.spec.is_copy_of_another(self.local.as_str());
-        let rights = if is_local { self.rights(plain_name(it.spec.id.as_str()).0) } else { Vec::new() };
+        let is_local = it.spec.is_cloned() && !it.spec.belongs_to_other_node(self.local.as_str());
+        let rights = if is_local { self.rights(it.spec.primitive()) } else { Vec::new() };
         rights.into_iter().filter_map(|id| self.resources.get(&id))
     }
 
     /// Returns the local clone instance that a right promotes.
     pub(crate) fn copy_of_role(&self, it: &Local) -> Option<&Local> {
-        let name = || copy_name(plain_name(it.spec.id.as_str()).0, self.local.as_str()).into();
-        it.spec.is_right().then(|| self.resources.get(&name())).flatten()
+        let name = || Instance::OnNode(self.local.as_str()).id(it.spec.primitive());
+        it.spec.is_promoted_role().then(|| self.resources.get(&name())).flatten()
     }
 
     /// Returns true if another right stands for the promoted role on this node.
@@ -33,7 +35,7 @@ impl Executor {
     /// With `promoted-max` above 1, the probes of all rights ask the same agent and get the same answer. If each took it for
     /// its own, the unassigned ones would demote the instance.
     pub(crate) fn is_spare_role(&self, id: &ResourceId) -> bool {
-        let Some(it) = self.resources.get(id).filter(|it| it.spec.is_right()) else { return false };
+        let Some(it) = self.resources.get(id).filter(|it| it.spec.is_promoted_role()) else { return false };
         let rank = |role: &&Local| {
             let id = &role.spec.id;
             let is_flagged = self.record.as_ref().is_some_and(|record| record.flag(id, &self.local).is_some());

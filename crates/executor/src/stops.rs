@@ -38,7 +38,7 @@ impl Executor {
             }
         }
         self.confirm_stop(now, id, op.upto);
-        let instance = self.resources.get(id).filter(|it| !it.spec.is_right());
+        let instance = self.resources.get(id).filter(|it| !it.spec.is_promoted_role());
         let roles = instance.into_iter().flat_map(|it| self.roles_of(it));
         let ended = roles.filter(|role| role.ends_with_instance && role.op.is_none());
         for role in ended.map(|role| role.spec.id.clone()).collect::<Vec<_>>() {

@@ -93,7 +93,7 @@ pub fn stranded_without<'a>(record: &'a Record, view: &Alive, node: &NodeName) -
     let all = destinations(&takeover::confirmed_off(record, node), &view, |_, _| false);
     let stranded = |(group, destination): (&'a GroupSpec, Destination)| {
         let is_owner = record.assignments.get(&group.id).is_some_and(|assignment| assignment.node == *node);
-        match destination.blocker.filter(|_| is_owner && !group.is_copy() && destination.members == 0)? {
+        match destination.blocker.filter(|_| is_owner && !group.is_instance() && destination.members == 0)? {
             Blocker::Obstacle(other, text) => Some((group, format!("{other} {text}"))),
             _ => None,
         }

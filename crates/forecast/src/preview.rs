@@ -35,7 +35,7 @@ impl<'a> Preview<'a> {
 
         let checks = config.graph.checks().values().flatten().map(|check| check.attribute.clone());
         attributes.extend(checks.chain([FAILBACK_ATTRIBUTE.into()]).map(|name| (name, NodeCheck::value(Ok(())))));
-        let roles = config.resources.resources().filter(|(_, spec)| spec.is_right());
+        let roles = config.resources.resources().filter(|(_, spec)| spec.is_promoted_role());
         attributes.extend(roles.map(|(_, spec)| (format!("master-{}", spec.primitive()), "1".into())));
 
         let (rules, graph, failing) = (config.rules.clone(), config.graph.clone(), config.failing.clone());

@@ -17,7 +17,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use hearth_types::{NodeName, ResourceSpec, plain_name};
+use hearth_types::{NodeName, ResourceSpec};
 use serde::{Deserialize, Serialize};
 
 pub use checks::{FAILBACK_ATTRIBUTE, NodeCheck, NodeChecks};
@@ -36,14 +36,13 @@ pub struct Vertex {
 impl Vertex {
     /// Returns the vertex that a resource of the cluster state is an instance of.
     pub fn of(spec: &ResourceSpec) -> Vertex {
-        let (resource, promoted) = vertex_name(spec);
-        Vertex { resource: resource.into(), promoted }
+        Vertex { resource: spec.primitive().into(), promoted: spec.is_promoted_role() }
     }
-}
 
-/// Returns the name of the primitive behind a resource of the cluster state, and whether it is the promoted role.
-pub fn vertex_name(spec: &ResourceSpec) -> (&str, bool) {
-    if spec.is_copy() { plain_name(spec.id.as_str()) } else { (spec.id.as_str(), false) }
+    /// Returns true if a resource of the cluster state is an instance of this vertex.
+    pub fn includes(&self, spec: &ResourceSpec) -> bool {
+        spec.primitive() == self.resource && spec.is_promoted_role() == self.promoted
+    }
 }
 
 /// An action on a vertex.
@@ -237,8 +236,7 @@ impl Graph {
         if self.0.resources.is_empty() {
             return None;
         }
-        let (name, promoted) = vertex_name(spec);
-        self.0.resources.get(name).map(|resource| &resource.roles[usize::from(promoted)])
+        self.0.resources.get(spec.primitive()).map(|resource| &resource.roles[usize::from(spec.is_promoted_role())])
     }
 
     /// Returns the management mode of a resource, apart from the maintenance of its node.
@@ -246,23 +244,23 @@ impl Graph {
         if self.0.in_maintenance {
             return Management::Maintenance;
         }
-        self.0.resources.get(vertex_name(spec).0).map_or(Management::Managed, |resource| resource.management)
+        self.0.resources.get(spec.primitive()).map_or(Management::Managed, |resource| resource.management)
     }
 
     /// Returns true if a resource counts against the capacity of its node. A promotion takes no further capacity.
     pub fn uses_capacity(&self, spec: &ResourceSpec) -> bool {
-        let (name, promoted) = vertex_name(spec);
-        !promoted && self.0.resources.get(name).is_some_and(|resource| resource.uses_capacity)
+        !spec.is_promoted_role()
+            && self.0.resources.get(spec.primitive()).is_some_and(|resource| resource.uses_capacity)
     }
 
     /// Returns true for an instance or a promoted role of a promotable clone.
     pub fn is_promotable(&self, spec: &ResourceSpec) -> bool {
-        self.0.resources.get(vertex_name(spec).0).is_some_and(|resource| resource.is_promotable)
+        self.0.resources.get(spec.primitive()).is_some_and(|resource| resource.is_promotable)
     }
 
     /// Returns true unless `resource-discovery` keeps a node from probing a resource.
     pub fn is_probed_on(&self, spec: &ResourceSpec, node: &NodeName) -> bool {
-        self.0.resources.get(vertex_name(spec).0).is_none_or(|resource| !resource.unprobed.contains(node.as_str()))
+        self.0.resources.get(spec.primitive()).is_none_or(|resource| !resource.unprobed.contains(node.as_str()))
     }
 
     /// Returns true with `maintenance-mode=true`.

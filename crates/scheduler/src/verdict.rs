@@ -274,7 +274,7 @@ fn waits_for_people(record: &Record, view: &Alive, group: &GroupSpec, name: &Nod
 
 /// Returns the failed demotion after which a clone instance stays stopped (`on-fail=stop`).
 fn stopped_by_demotion(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -> Option<String> {
-    if !group.is_copy() {
+    if !group.is_instance() {
         return None;
     }
     let ((id, ..), failure) = record.failures.iter().find(|((id, node, action), _)| {
@@ -283,7 +283,7 @@ fn stopped_by_demotion(record: &Record, view: &Alive, group: &GroupSpec, name: &
             && group
                 .resources
                 .iter()
-                .any(|it| !it.is_right() && it.primitive() == hearth_types::plain_name(id.as_str()).0)
+                .any(|it| !it.is_promoted_role() && it.primitive() == hearth_types::Instance::split(id.as_str()).0)
     })?;
     Some(format!("could not demote it{}, so it stays stopped until `hearth clear {id}`", said(&failure.message)))
 }

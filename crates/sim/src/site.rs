@@ -12,7 +12,7 @@ use crate::rng::Rng;
 use crate::shared::Bytes;
 use hearth_config::Config;
 use hearth_control::{Request, Status};
-use hearth_types::{EpochName, ResourceId, ResourceKind, ResourceSpec, Timestamp, plain_name};
+use hearth_types::{EpochName, ResourceId, ResourceKind, ResourceSpec, Timestamp};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -82,7 +82,7 @@ pub struct Site {
 pub(crate) fn configuration(layout: &Layout, node: usize, variant: usize, mutant: Option<Mutant>) -> Config {
     let mut config = layout.config(node, variant);
     let resources = config.resources.groups.iter_mut().flat_map(|group| &mut group.resources);
-    let services = resources.filter(|it| it.kind == ResourceKind::Script && !it.is_right());
+    let services = resources.filter(|it| it.kind == ResourceKind::Script && !it.is_promoted_role());
     match mutant {
         Some(Mutant::WitnessRuns) => config.resources.witnesses.clear(),
         Some(Mutant::ForgetsStateless) => services.for_each(|it| _ = it.owns.insert(format!("script:{}", it.id))),
@@ -246,7 +246,7 @@ impl Site {
     /// Returns true if a resource is running on a node, whichever kind of agent manages it.
     pub fn runs(&self, node: usize, spec: &ResourceSpec) -> bool {
         let kernel = &self.machines[node].kernel;
-        kernel.runs(&spec.id) || kernel.services.contains_key(plain_name(spec.id.as_str()).0)
+        kernel.runs(&spec.id) || kernel.services.contains_key(spec.primitive())
     }
 
     /// Returns true if a resource is declared stateless, whatever a daemon makes of that.

@@ -1,6 +1,6 @@
 //! Resolves the names that operators write, in files and in commands, to groups and resources.
 
-use crate::plain_name;
+use crate::Instance;
 use alloc::vec::Vec;
 
 /// How closely a name matches an id. An earlier variant is closer.
@@ -23,7 +23,7 @@ impl Match {
     pub fn of(id: &str, name: &str) -> Option<Match> {
         if id == name {
             Some(Match::Exact)
-        } else if plain_name(id).0 == name {
+        } else if Instance::split(id).0 == name {
             Some(Match::Instance)
         } else if id.eq_ignore_ascii_case(name) {
             Some(Match::Case)

@@ -7,7 +7,7 @@ use crate::manual::Manual;
 use crate::operation::span;
 use crate::process::{self, Ending, Invocation, hash};
 use crate::reason;
-use hearth_types::{OpAction, OpRequest, OpTimeouts, plain_name};
+use hearth_types::{Instance, OpAction, OpRequest, OpTimeouts, meta_variable};
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs;
@@ -23,10 +23,6 @@ const GENERAL: &str = "environment is invalid, resource considered stopped";
 const MANUAL: Duration = Duration::from_secs(10);
 /// The version of the cluster's features that agents ask for: what they do with it is decided by it being 3.10 or newer.
 const FEATURES: &str = "3.16.1";
-/// How what an agent is told of other copies begins; a look is told nothing of them.
-const OTHERS: &str = "CRM_meta_notify_";
-/// The prefix of the argument that names the role.
-const ROLE: &str = "CRM_meta_role=";
 /// A parameter that is none of the agent: how deep its monitor looks.
 const LEVEL: &str = "OCF_CHECK_LEVEL";
 
@@ -67,32 +63,30 @@ pub(super) fn told(call: &Call<'_>, action: &str, timeout: Duration) -> Vec<(OsS
     let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let (provider, kind) = (name(&call.found.directory), name(&call.found.path));
     // The instances of a clone share one name, unless a node may run several.
-    let id = if resource.is_copy() { plain_name(resource.id.as_str()).0 } else { resource.id.as_str() };
-    let number = resource.instance_number().map(|number| format!(":{number}")).unwrap_or_default();
+    let number =
+        if let Instance::Numbered(number) = resource.instance() { format!(":{number}") } else { String::new() };
     let is_repeated = call.request.action == OpAction::Monitor;
     let interval = resource.monitor.filter(|_| is_repeated).unwrap_or(Duration::from_secs(u64::from(is_repeated)));
     let mut all: BTreeMap<String, String> = BTreeMap::from([
         ("OCF_RA_VERSION_MAJOR".into(), "1".into()),
         ("OCF_RA_VERSION_MINOR".into(), "1".into()),
-        ("OCF_RESOURCE_INSTANCE".into(), instance(id, &kind) + &number),
+        ("OCF_RESOURCE_INSTANCE".into(), instance(resource.primitive(), &kind) + &number),
         ("OCF_RESOURCE_TYPE".into(), kind),
         ("OCF_RESOURCE_PROVIDER".into(), provider),
         ("OCF_RESKEY_crm_feature_set".into(), FEATURES.to_owned()),
-        ("OCF_RESKEY_CRM_meta_name".into(), call.word_for(action).to_owned()),
-        ("OCF_RESKEY_CRM_meta_on_node".into(), call.scripts.node.to_string()),
-        ("OCF_RESKEY_CRM_meta_on_node_uuid".into(), call.scripts.node_id.to_string()),
+        (meta_variable("name"), call.word_for(action).to_owned()),
+        (meta_variable("on_node"), call.scripts.node.to_string()),
+        (meta_variable("on_node_uuid"), call.scripts.node_id.to_string()),
         ("OCF_EXIT_REASON_PREFIX".into(), REASON.to_owned()),
-        ("OCF_RESKEY_CRM_meta_timeout".into(), timeout.as_millis().to_string()),
+        (meta_variable("timeout"), timeout.as_millis().to_string()),
         // 0 tells an agent that this is the first look, where nothing needs to be installed.
-        ("OCF_RESKEY_CRM_meta_interval".into(), interval.as_millis().to_string()),
+        (meta_variable("interval"), interval.as_millis().to_string()),
     ]);
     let looks = action == "status";
-    if resource.is_right() {
-        all.insert("OCF_RESKEY_CRM_meta_clone".into(), call.scripts.clone_number.to_string());
+    if resource.is_promoted_role() {
+        all.insert(meta_variable("clone"), call.scripts.clone_number.to_string());
     }
-    // The role is an attribute of a recurring monitor. A probe or a promotion must not claim that the instance is promoted.
-    let is_said = |arg: &&String| !(looks && arg.starts_with(OTHERS)) && (is_repeated || !arg.starts_with(ROLE));
-    for (name, value) in resource.args.iter().filter(is_said).filter_map(|arg| arg.split_once('=')) {
+    for (name, value) in resource.ocf_parameters(call.request.action, looks) {
         if name == LEVEL && is_repeated {
             all.insert(LEVEL.into(), value.to_owned());
         }
@@ -125,8 +119,8 @@ fn instance(id: &str, kind: &str) -> String {
 pub(super) async fn patient(scripts: &Scripts, request: &OpRequest, found: &Found) -> Option<OpRequest> {
     let usual = OpTimeouts::default();
     let (usual, action) = match request.action {
-        OpAction::Start if request.resource.is_right() => (usual.start, "promote"),
-        OpAction::Stop if request.resource.is_right() => (usual.stop, "demote"),
+        OpAction::Start if request.resource.is_promoted_role() => (usual.start, "promote"),
+        OpAction::Stop if request.resource.is_promoted_role() => (usual.stop, "demote"),
         OpAction::Start => (usual.start, "start"),
         OpAction::Stop => (usual.stop, "stop"),
         OpAction::Probe | OpAction::Monitor => (usual.monitor, "monitor"),

@@ -4,7 +4,7 @@
 use super::{Call, reload, stop, unknown};
 use crate::cancel::Cancel;
 use crate::process::Ending;
-use hearth_types::{NodeName, OpAction, OpOutcome, OpRequest, ResourceSpec, copy_name, plain_name};
+use hearth_types::{Instance, NodeName, OpAction, OpOutcome, OpRequest, ResourceSpec};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -23,11 +23,11 @@ enum Role {
 
 /// The copy on this node that a right is about; none: the request is for no right.
 pub(super) fn copy_of(request: &OpRequest, node: &NodeName) -> Option<OpRequest> {
-    if !request.resource.is_right() {
+    if !request.resource.is_promoted_role() {
         return None;
     }
     let mut copy: ResourceSpec = (*request.resource).clone();
-    copy.id = copy_name(plain_name(copy.id.as_str()).0, node.as_str()).into();
+    copy.id = Instance::OnNode(node.as_str()).id(copy.primitive());
     Some(OpRequest { resource: Arc::new(copy), ..request.clone() })
 }
 

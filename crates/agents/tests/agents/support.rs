@@ -190,7 +190,7 @@ pub fn instance(action: OpAction) -> OpRequest {
 /// Returns a request for the promoted role of [`instance`].
 pub fn promoted_role(action: OpAction) -> OpRequest {
     let mut spec = ResourceSpec { id: "db:promoted".into(), ..ResourceSpec::clone(&instance(action).resource) };
-    spec.mark_as_right();
+    spec.args.push("CRM_meta_role=Promoted".into());
     order(action, spec)
 }
 

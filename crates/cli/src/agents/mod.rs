@@ -88,7 +88,7 @@ fn set(socket: &Path, of: AttributeOf, name: &str, value: Option<&str>, delay: D
 
 /// The name of this node: agents are told, anybody else must ask.
 fn local(socket: &Path) -> Result<String, (String, u8)> {
-    match std::env::var("OCF_RESKEY_CRM_meta_on_node") {
+    match std::env::var(hearth_types::meta_variable("on_node")) {
         Ok(node) if !node.is_empty() => Ok(node),
         _ => status(socket).map(|status| status.local),
     }

@@ -3,7 +3,7 @@
 use super::options::{Given, Known, Value};
 use super::{Answer, NO_SUCH, configured, node_option, set, status, usage};
 use hearth_control::{AttributeOf, ResourceView, Status};
-use hearth_types::plain_name;
+use hearth_types::{Instance, meta_variable};
 use std::path::Path;
 use std::time::Duration;
 
@@ -83,7 +83,7 @@ fn answer(socket: &Path, given: &Given) -> Answer {
 fn selected<'a>(given: &'a Given, status: &'a Status) -> Result<(&'a str, Vec<&'a ResourceView>), (String, u8)> {
     let name = given.value("resource").ok_or_else(|| usage("Must supply a resource id with -r".to_owned()))?;
     let named = |name: &str| -> Vec<&ResourceView> {
-        let is_named = |id: &String| id == name || plain_name(id).0 == name;
+        let is_named = |id: &String| id == name || Instance::split(id).0 == name;
         let by = |id: fn(&ResourceView) -> &String| status.resources.iter().filter(move |it| is_named(id(it)));
         let primitives: Vec<_> = by(|it| &it.id).collect();
         if primitives.is_empty() { by(|it| &it.group).collect() } else { primitives }
@@ -116,7 +116,8 @@ fn locate(given: &Given, name: &str, instances: &[&ResourceView]) -> String {
         }
     }
     let line = |node: &&String| {
-        let is_promoted = running().any(|it| plain_name(&it.id).1 && it.node.as_ref() == Some(*node));
+        let is_promoted =
+            running().any(|it| Instance::split(&it.id).1.is_promoted() && it.node.as_ref() == Some(*node));
         // LINBIT's agent only recognises the older name of this role.
         format!("resource {name} is running on: {node}{}\n", if is_promoted { " Master" } else { "" })
     };
@@ -133,9 +134,9 @@ fn operations(given: &Given, status: &Status) -> Answer {
     let resources = if given.has("resource") { selected(given, status)?.1 } else { status.resources.iter().collect() };
     let line = |resource: &ResourceView| {
         let on = resource.node.as_ref().filter(|on| node.as_ref().is_none_or(|node| node == *on))?;
-        let (name, is_role) = plain_name(&resource.id);
+        let (name, instance) = Instance::split(&resource.id);
         let (role, start, stop) =
-            if is_role { ("Promoted", "promote", "demote") } else { ("Started", "start", "stop") };
+            if instance.is_promoted() { ("Promoted", "promote", "demote") } else { ("Started", "start", "stop") };
         let (action, state) = match resource.state.as_str() {
             "started" => (start, "complete"),
             "starting" => (start, "pending"),
@@ -153,8 +154,8 @@ fn is_own(name: &str) -> bool {
 
 /// What the agent that asks was told of itself.
 fn own(name: &str, param: &str, is_meta: bool) -> Option<String> {
-    let variable = if is_meta { format!("CRM_meta_{}", param.replace('-', "_")) } else { param.to_owned() };
-    std::env::var(format!("OCF_RESKEY_{variable}")).ok().filter(|_| is_own(name))
+    let variable = if is_meta { meta_variable(param) } else { format!("OCF_RESKEY_{param}") };
+    std::env::var(variable).ok().filter(|_| is_own(name))
 }
 
 fn configured_value(given: &Given, name: &str, param: &str) -> Result<Option<String>, (String, u8)> {

@@ -8,7 +8,7 @@ use hearth_config::Config;
 use hearth_control::{Reply, Request, TimelineEvent};
 use hearth_dryrun::{Call, Event, State, Trace, dry_run};
 use hearth_runtime::files;
-use hearth_types::{OpAction, ResourceSpec, plain_name};
+use hearth_types::{OpAction, ResourceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
@@ -116,8 +116,11 @@ fn pauses(socket: &Path, config: &Config, trace: &Trace) -> Result<Vec<String>, 
     // The instances of a clone restart side by side, so only one of each primitive counts.
     let mut paused: BTreeMap<&str, BTreeMap<(&str, bool), &str>> = BTreeMap::new();
     for (group, spec) in config.resources.resources().filter(|(_, spec)| restarted.contains(&spec.id)) {
-        let unit = if spec.is_copy() { plain_name(group.id.as_str()).0 } else { group.id.as_str() };
-        paused.entry(unit).or_default().entry(plain_name(spec.id.as_str())).or_insert(spec.id.as_str());
+        paused
+            .entry(group.unit())
+            .or_default()
+            .entry((spec.primitive(), spec.is_promoted_role()))
+            .or_insert(spec.id.as_str());
     }
     let line = |(unit, members): (&&str, &BTreeMap<_, &str>)| {
         let mut duration = Duration::ZERO;

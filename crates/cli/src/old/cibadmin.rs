@@ -6,7 +6,7 @@ use super::xpath::{SUPPORTED, XPath};
 use crate::agents::options::{Given, Known, Value};
 use crate::agents::{Answer, NO_SUCH, number, status, usage};
 use hearth_control::{AttributeOf, GroupView, ResourceView, Status};
-use hearth_types::plain_name;
+use hearth_types::Instance;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -180,7 +180,7 @@ impl<'a> Cib<'a> {
             let id = self.id(&format!("{id}-group"));
             self.xml.open("group", &[("id", &id)]);
         }
-        members.iter().for_each(|member| drop(self.primitive(plain_name(&member.id).0, member)));
+        members.iter().for_each(|member| drop(self.primitive(Instance::split(&member.id).0, member)));
         if members.len() > 1 {
             self.xml.close();
         }

@@ -3,7 +3,7 @@
 use super::xml::{Xml, time, yes};
 use crate::agents::number;
 use hearth_control::{AttributeOf, AttributeView, GroupView, NodeView, ResourceView, Status};
-use hearth_types::{plain_name, promoted_name};
+use hearth_types::Instance;
 
 /// Pacemaker's number for failures without a limit.
 const NO_LIMIT: &str = "1000000";
@@ -133,10 +133,10 @@ fn rests(status: &Status, names: &[&str]) -> bool {
 
 /// The clone of which a group is a copy, or the right to be promoted.
 pub(super) fn clone_of<'a>(status: &Status, group: &'a GroupView) -> Option<&'a str> {
-    let (id, is_right) = plain_name(&group.id);
-    let is_copy = || group.id.rsplit_once('@').is_some_and(|(_, on)| status.nodes.iter().any(|node| node.name == on));
-    let ends_alike = |member: &String| group.id.strip_prefix(id) == member.strip_prefix(plain_name(member).0);
-    ((is_right || is_copy()) && group.resources.iter().all(ends_alike)).then_some(id)
+    let (id, instance) = Instance::split(&group.id);
+    let is_on_node = status.nodes.iter().any(|node| instance == Instance::OnNode(&node.name));
+    let is_alike = |member: &String| Instance::split(member).1 == instance;
+    ((instance.is_promoted() || is_on_node) && group.resources.iter().all(is_alike)).then_some(id)
 }
 
 /// Returns true for a primitive of resources.crm that is in no group. A line of haresources is always a group.
@@ -145,7 +145,7 @@ pub(super) fn is_lone_primitive(group: &GroupView) -> bool {
 }
 
 pub(super) fn is_promotable(status: &Status, clone: &str) -> bool {
-    status.groups.iter().any(|group| group.id == promoted_name(clone, 0))
+    status.groups.iter().any(|group| Instance::split(&group.id) == (clone, Instance::Promoted(0)))
 }
 
 /// The clone of a resource, if it is in one.
@@ -154,7 +154,7 @@ fn cloned<'a>(status: &'a Status, resource: &ResourceView) -> Option<&'a str> {
 }
 
 fn is_right(status: &Status, resource: &ResourceView) -> bool {
-    plain_name(&resource.id).1 && cloned(status, resource).is_some()
+    Instance::split(&resource.id).1.is_promoted() && cloned(status, resource).is_some()
 }
 
 /// All copies under the name of what they are copies of: agents look there for the promoted one.
@@ -179,8 +179,9 @@ fn clone(xml: &mut Xml, status: &Status, id: &str) {
 /// The role of a copy that runs; none: it is in no clone that has roles.
 fn role(status: &Status, resource: &ResourceView) -> Option<&'static str> {
     let clone = cloned(status, resource)?;
-    let name = plain_name(&resource.id).0;
-    let mut rights = status.resources.iter().filter(|it| plain_name(&it.id) == (name, true)).peekable();
+    let name = Instance::split(&resource.id).0;
+    let is_role = |it: &&ResourceView| matches!(Instance::split(&it.id), (of, Instance::Promoted(_)) if of == name);
+    let mut rights = status.resources.iter().filter(is_role).peekable();
     rights.peek()?;
     let has_it =
         |it: &ResourceView| it.node == resource.node && it.state == "started" && cloned(status, it) == Some(clone);
@@ -188,7 +189,7 @@ fn role(status: &Status, resource: &ResourceView) -> Option<&'static str> {
 }
 
 fn one(xml: &mut Xml, status: &Status, resource: &ResourceView) {
-    let id = if cloned(status, resource).is_some() { plain_name(&resource.id).0 } else { &resource.id };
+    let id = if cloned(status, resource).is_some() { Instance::split(&resource.id).0 } else { &resource.id };
     let role = match resource.state.as_str() {
         "started" => role(status, resource).unwrap_or("Started"),
         "starting" => "Starting",
@@ -242,8 +243,8 @@ fn history(xml: &mut Xml, status: &Status) {
     for node in &status.nodes {
         xml.open("node", &[("name", &node.name)]);
         for resource in status.resources.iter().filter(|resource| !is_right(status, resource)) {
-            let id = if cloned(status, resource).is_some() { plain_name(&resource.id).0 } else { &resource.id };
-            let is_of = |failed: &str| failed == resource.id || failed == promoted_name(id, 0);
+            let id = if cloned(status, resource).is_some() { Instance::split(&resource.id).0 } else { &resource.id };
+            let is_of = |failed: &str| failed == resource.id || Instance::split(failed) == (id, Instance::Promoted(0));
             let own = status.failures.iter().filter(|it| it.node == node.name && is_of(&it.resource));
             let count: u32 = own.clone().map(|failure| failure.count).sum();
             if count == 0 && !runs_on(resource, &node.name) {

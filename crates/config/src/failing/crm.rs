@@ -14,8 +14,8 @@ pub(crate) fn settings(model: &Model, groups: &[GroupSpec], report: &mut Report)
     for spec in groups.iter().flat_map(|group| &group.resources) {
         let Some((unit, member)) = members.get(spec.primitive()) else { continue };
         let meta = unit.meta_of(member, &model.defaults);
-        let responses = Responses { member, default: model.operations.on_fail, is_promoted: spec.is_right() };
-        let (start, stop) = if spec.is_right() { ("promote", "demote") } else { ("start", "stop") };
+        let responses = Responses { member, default: model.operations.on_fail, is_promoted: spec.is_promoted_role() };
+        let (start, stop) = if spec.is_promoted_role() { ("promote", "demote") } else { ("start", "stop") };
         let mut on_stop_fail = responses.of(stop);
         if on_stop_fail.take_if(|response| *response == OnFail::Ignore && !may_ignore_failed_stop(spec)).is_some() {
             unsafe_ignores.insert((spec.primitive(), stop), *member);
@@ -23,8 +23,8 @@ pub(crate) fn settings(model: &Model, groups: &[GroupSpec], report: &mut Report)
         let failing = Failing {
             on_fail: Some(responses.of_monitor()),
             on_start_fail: responses.of(start),
-            on_stop_fail: on_stop_fail.or_else(|| spec.is_right().then(|| responses.default_of_demote())),
-            multiple_active: meta.multiple_active.filter(|_| !spec.is_copy()).map(multiple_active),
+            on_stop_fail: on_stop_fail.or_else(|| spec.is_promoted_role().then(|| responses.default_of_demote())),
+            multiple_active: meta.multiple_active.filter(|_| !spec.is_cloned()).map(multiple_active),
             threshold: None,
             timeout: meta.failure_timeout,
         };
@@ -47,7 +47,7 @@ pub(crate) fn settings(model: &Model, groups: &[GroupSpec], report: &mut Report)
 fn may_ignore_failed_stop(spec: &ResourceSpec) -> bool {
     spec.kind == ResourceKind::Script
         && spec.owns.iter().all(|key| key.starts_with("script:"))
-        && !spec.is_right()
+        && !spec.is_promoted_role()
         && !is_built_in(&spec.agent)
 }
 

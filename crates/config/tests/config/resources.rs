@@ -58,11 +58,13 @@ fn a_promotable_clone_has_a_copy_for_each_node_and_one_right() {
     assert_eq!(names, ["caches@alpha", "caches@beta", "caches:promoted"]);
     let copy = group(&config, "caches@beta");
     assert_eq!(copy.preferred, [NodeName::new("beta"), NodeName::new("nobody")]);
-    assert!(copy.resources[0].owns.is_empty() && copy.resources[0].is_copy() && !copy.resources[0].is_right());
+    assert!(
+        copy.resources[0].owns.is_empty() && copy.resources[0].is_cloned() && !copy.resources[0].is_promoted_role()
+    );
     assert!(copy.resources[0].args.contains(&"CRM_meta_notify=true".to_owned()));
     let right = &group(&config, "caches:promoted").resources[0];
     // R-TAKE-3: what is exclusive is the right.
-    assert!(right.is_right() && !right.owns.is_empty());
+    assert!(right.is_promoted_role() && !right.owns.is_empty());
     assert_eq!((right.timeouts.start, right.monitor), (Duration::from_secs(33), Some(Duration::from_secs(5))));
 }
 

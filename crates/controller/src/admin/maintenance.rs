@@ -127,7 +127,7 @@ pub(crate) fn kept_down(cluster: &Cluster) -> Vec<String> {
     let failed = failed.map(|list| {
         format!("failed here before, so no other node starts it: {list}; `hearth clear` on another node ends that")
     });
-    let unmanaged = list(&|group| cluster.unmanaged(record, group).is_some() && !group.is_copy());
+    let unmanaged = list(&|group| cluster.unmanaged(record, group).is_some() && !group.is_instance());
     let unmanaged = unmanaged.map(|list| format!("unmanaged, so no other node will start it: {list}"));
     rests.into_iter().chain(failed).chain(unmanaged).collect()
 }

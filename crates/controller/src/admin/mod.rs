@@ -24,7 +24,7 @@ use crate::requests::{Goal, Requests, Wish};
 use hearth_cib::{ClearSubject, Entry, FAILBACK_PREFIX, Record};
 use hearth_control::{Reply, Which};
 use hearth_scheduler::Alive;
-use hearth_types::{GroupId, GroupSpec, NodeName, plain_name};
+use hearth_types::{GroupId, GroupSpec, NodeName};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -54,12 +54,12 @@ pub(crate) fn chosen(cluster: &Cluster, record: &Record, which: &Which, here: bo
         let local = giver.is_some() && group.preferred.first() == giver;
         let wanted = match which {
             Which::Groups(_) => named.contains(&group.id),
-            _ if group.is_copy() => false,
+            _ if group.is_instance() => false,
             Which::All => true,
             Which::Local => local,
             Which::Foreign => !local,
         };
-        if wanted && group.is_copy() {
+        if wanted && group.is_instance() {
             let text = format!(
                 "{} is the clone instance of {}, so it cannot run on another node",
                 group.id, group.preferred[0]
@@ -339,7 +339,7 @@ pub(crate) fn clearing(
     let is_meant =
         |moved: &GroupId| named.as_ref().is_none_or(|it| it.parts().iter().any(|it| it.group().id == *moved));
     // Who is placed by scores goes where they put it; others stay.
-    let is_wished = |group: &GroupId| cluster.rules().names(plain_name(group.as_str()).0);
+    let is_wished = |group: &GroupId| record.model.group(group).is_some_and(|it| cluster.rules().names(it.unit()));
     let moved: Vec<&str> =
         record.placements.keys().filter(|id| is_meant(id) && is_wished(id)).map(GroupId::as_str).collect();
     let goal = match moved[..] {

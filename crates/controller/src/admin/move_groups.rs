@@ -32,7 +32,7 @@ pub(crate) fn to_move(
         return Ok(Moves { groups: groups.collect(), to, away_from: Some(from) });
     };
     let group = find(cluster, record, name)?.group();
-    if group.is_copy() && group.resources[0].instance_number().is_none() {
+    if group.is_instance() && !group.resources[0].is_numbered() {
         let help = "to keep a clone off a node, add a location with -inf, or run `hearth node standby NODE`";
         return Err(refused(format!("{name} has one instance for each node, so it cannot move"), Some(help), false));
     }

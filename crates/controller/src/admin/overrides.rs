@@ -10,7 +10,7 @@ use crate::requests::overrides::is_running;
 use crate::requests::{Goal, Requests, Wish};
 use hearth_cib::{Entry, Override, Record, STATELESS_FROM};
 use hearth_control::{Reply, ResourceAction};
-use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId, ResourceSpec, plain_name};
+use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId, ResourceSpec};
 use std::collections::BTreeSet;
 
 /// A valid command.
@@ -61,7 +61,7 @@ pub(crate) fn standby_command(
     if let Some(reason) = (!force).then(|| stranded_group(dc, cluster, record, &node)).flatten() {
         return Err(refused(reason, Some("fix that first, or add --force"), false));
     }
-    let can_run_elsewhere = |group: &&GroupSpec| !group.is_copy() || !assigned.contains(&group.id);
+    let can_run_elsewhere = |group: &&GroupSpec| !group.is_instance() || !assigned.contains(&group.id);
     let groups = running_groups(record).filter(can_run_elsewhere).map(|group| group.id.clone()).collect();
     Ok(Command { change: Override::Standby(node), groups })
 }
@@ -97,7 +97,7 @@ pub(crate) fn resource_command(
             if names(true).is_empty() {
                 return nothing_to_do(&format!("{name} is not disabled; `hearth why {name}` explains its state"));
             }
-            let single = members.first().filter(|(_, it)| !it.is_copy()).map(|(group, _)| group.id.clone());
+            let single = members.first().filter(|(_, it)| !it.is_cloned()).map(|(group, _)| group.id.clone());
             Ok(Command { change: Override::Enable(names(true)), groups: single.into_iter().collect() })
         }
         ResourceAction::Restart => {
@@ -136,7 +136,7 @@ fn check_restartable(record: &Record, ids: &[ResourceId]) -> Result<(), Reply> {
 /// Refuses to enable resources that would stay stopped for a reason that another command removes.
 fn check_startable(cluster: &Cluster, record: &Record, members: &Members<'_>, name: &str) -> Result<(), Reply> {
     let Some((group, first)) = members.first() else { return Ok(()) };
-    let unit = plain_name(group.id.as_str()).0;
+    let unit = group.unit();
     if cluster.rules().is_off(unit) {
         let help = format!("run `hearth configure role {unit} Started`");
         return Err(refused(format!("{name} is stopped by resources.crm"), Some(&help), false));
@@ -165,11 +165,11 @@ fn members_named<'a>(
     };
     let members: Members<'a> = named.parts().iter().flat_map(members_of).collect();
     if matches!(named, Named::Clone(_)) {
-        return Ok(members.into_iter().filter(|(_, it)| !it.is_right()).collect());
+        return Ok(members.into_iter().filter(|(_, it)| !it.is_promoted_role()).collect());
     }
-    match members.first().filter(|(_, it)| it.is_copy() && action != ResourceAction::Restart) {
+    match members.first().filter(|(_, it)| it.is_cloned() && action != ResourceAction::Restart) {
         Some((group, _)) => {
-            let clone = plain_name(group.id.as_str()).0;
+            let clone = group.unit();
             let help =
                 format!("name the clone {clone} for all instances; to keep it off one node, add a location with -inf");
             Err(refused(format!("{} is only one part of a clone", group.id), Some(&help), false))

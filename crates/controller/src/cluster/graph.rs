@@ -5,7 +5,7 @@ use crate::cluster::unmanaged::Unmanaged;
 use hearth_cib::{Entry, OVERRIDES_FROM, Record};
 use hearth_codec::AgreedGraph;
 use hearth_config::Rules;
-use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management, vertex_name};
+use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
 use hearth_types::{FailurePolicy, GroupSpec, MultipleActive};
 
 impl Cluster {
@@ -81,7 +81,7 @@ impl Cluster {
             return Some(Unmanaged { cause: format!("{node} is in maintenance"), remedy, is_monitored: false });
         }
         group.resources.iter().find_map(|member| {
-            let (name, _) = vertex_name(member);
+            let name = member.primitive();
             match graph.management(member) {
                 Management::Managed => {
                     let duplicates = record.overrides.duplicates_of(&member.id, MultipleActive::Block)?;

@@ -14,12 +14,12 @@ impl View<'_> {
         let alive = self.dc.alive(self.cluster);
         let plan = hearth_scheduler::plan(record, &alive);
         let mut why = match named {
-            Named::Clone(parts) if named.group().is_copy() => self.explain_instances(record, &plan, parts, name),
+            Named::Clone(parts) if named.group().is_instance() => self.explain_instances(record, &plan, parts, name),
             _ => self.explain(record, &plan, named.group(), name),
         };
 
         let group = named.group();
-        let unit = group.clone_role().map_or(group.id.as_str(), |(clone, _)| clone);
+        let unit = group.unit();
         let scores = alive.rules.names(unit).then(|| hearth_scheduler::scores(record, &alive));
         for (node, total, lines) in scores.into_iter().flatten().filter(|it| it.unit == unit).flat_map(|it| it.nodes) {
             let score = NodeScore { total: total.to_string(), parts: lines.iter().map(part).collect() };

@@ -23,7 +23,7 @@ impl<'a> Named<'a> {
     pub(crate) fn group(&self) -> &'a GroupSpec {
         match self {
             Named::Group(group) | Named::Resource(group, _) => group,
-            Named::Clone(parts) => parts.iter().find(|it| !it.group().is_copy()).unwrap_or(&parts[0]).group(),
+            Named::Clone(parts) => parts.iter().find(|it| !it.group().is_instance()).unwrap_or(&parts[0]).group(),
         }
     }
 

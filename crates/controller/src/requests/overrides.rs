@@ -40,7 +40,7 @@ fn unfinished<'a>(record: &'a Record, change: &'a Override) -> Option<&'a GroupS
         Override::Standby(node) => record.is_admitted(node),
         Override::Online(_) => false,
         Override::Disable(_) => record.holders(&spec.id).next().is_some(),
-        Override::Enable(_) => spec.is_copy() && !has_instance(spec.primitive()),
+        Override::Enable(_) => spec.is_cloned() && !has_instance(spec.primitive()),
         Override::Restart(_) => record.overrides.restarting.contains(&spec.id),
     };
     subjects(record, change).find(|(_, spec)| is_open(spec)).map(|(group, _)| group)

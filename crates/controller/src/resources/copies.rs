@@ -13,14 +13,14 @@ use crate::agreement::message::{Known, Notice, PeerMessage, applied_position};
 use crate::cluster::Cluster;
 use crate::effects::Effects;
 use crate::resources::Resources;
-use crate::resources::merged::{can_merge, list, merged_words};
+use crate::resources::merged::{can_merge, merged_words};
 use crate::resources::notify_variables::{Transition, implied_stops, instances, operation};
 use crate::{Output, Severity};
 use hearth_cib::{ATTRIBUTES_FROM, Record};
 use hearth_executor::LocalState;
 use hearth_types::{
-    Incarnation, NodeName, OpAction, OpId, OpOptions, OpOutcome, OpRequest, OpResult, OpTimeouts, ResourceId,
-    ResourceSpec, Timestamp, copy_name, plain_name,
+    Incarnation, Instance, NodeName, NotifyList, OpAction, OpId, OpOptions, OpOutcome, OpRequest, OpResult, OpTimeouts,
+    ResourceId, ResourceSpec, Timestamp,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -119,7 +119,7 @@ impl Resources {
         action: OpAction,
         is_done: bool,
     ) {
-        let (of, operation) = (plain_name(resource.as_str()).0.to_owned(), operation(&resource, action));
+        let (of, operation) = (Instance::split(resource.as_str()).0.to_owned(), operation(&resource, action));
         let words = self.words(cluster, &resource, action);
         let notices = &mut self.notices;
         notices.number += 1;
@@ -136,8 +136,8 @@ impl Resources {
     /// Returns the notification variables for an operation on this node.
     fn words(&self, cluster: &Cluster, resource: &ResourceId, action: OpAction) -> Vec<String> {
         let Some(record) = cluster.ledger().record() else { return Vec::new() };
-        let (of, local) = (plain_name(resource.as_str()).0, cluster.local());
-        let instance = ResourceId::from(copy_name(of, local.as_str()));
+        let (of, local) = (Instance::split(resource.as_str()).0, cluster.local());
+        let instance = Instance::OnNode(local.as_str()).id(of);
         let transition = Transition {
             node: local,
             operation: operation(resource, action),
@@ -302,7 +302,7 @@ impl Resources {
     fn hear(&mut self, cluster: &Cluster, agreement: &mut Agreement, fx: &mut Effects, batch: Vec<(NodeName, Notice)>) {
         let Some((_, notice)) = batch.first().cloned() else { return };
         batch.iter().for_each(|(_, notice)| self.notices.track_switchover(notice));
-        let id = ResourceId::from(copy_name(&notice.of, cluster.local().as_str()));
+        let id = Instance::OnNode(cluster.local().as_str()).id(&notice.of);
         let runs = matches!(self.executor.local_state(&id), LocalState::Started | LocalState::Failed);
         let spec = cluster.ledger().record().and_then(|record| record.spec(&id)).filter(|_| runs);
         let is_new = |(from, it): &(NodeName, Notice)| {
@@ -311,11 +311,8 @@ impl Resources {
         let (batch, done): (Vec<_>, Vec<_>) = batch.into_iter().partition(is_new);
         done.iter().for_each(|(from, notice)| self.notices.answer(cluster, agreement, from, notice));
         let Some(spec) = spec.filter(|_| !batch.is_empty()) else { return };
-        let mut resource = ResourceSpec::clone(spec);
-        let kind = if notice.is_done { "post" } else { "pre" };
-        resource.args.extend(merged_words(&batch.iter().map(|(_, notice)| notice).collect::<Vec<_>>()));
-        resource.args.push(format!("CRM_meta_notify_type={kind}"));
-        resource.args.push(format!("CRM_meta_notify_operation={}", notice.operation));
+        let lists = merged_words(&batch.iter().map(|(_, notice)| notice).collect::<Vec<_>>());
+        let resource = spec.with_notification(&notice.operation, notice.is_done, lists);
         let operations = cluster.graph().operations(spec);
         let settings = operations.and_then(|operations| operations.of(OpAction::Notify));
         let variables = operations.map(|operations| operations.variables(settings)).unwrap_or_default();
@@ -351,7 +348,7 @@ impl Resources {
                 now,
                 Severity::Warning,
                 "notify-failed",
-                copy_name(&notice.of, cluster.local().as_str()),
+                Instance::OnNode(cluster.local().as_str()).id::<String>(&notice.of),
                 text,
             );
         }
@@ -365,7 +362,8 @@ impl Notices {
     /// Remembers a demotion until the promotion that follows it, unless the demoted instance stops. After a stop the promotion is a
     /// failover: PAF would otherwise wait for a shutdown checkpoint that never comes, and refuse every promotion.
     fn track_switchover(&mut self, notice: &Notice) {
-        let will_stop = list(notice, "stop").any(|(_, (_, node))| node == notice.node.as_str());
+        let will_stop =
+            NotifyList::decode("stop", &notice.words).instances.iter().any(|(_, node)| *node == notice.node.as_str());
         let ends = match notice.operation.as_str() {
             "demote" if notice.is_done && !will_stop => {
                 self.demoted.insert(notice.of.clone(), notice.node.clone());

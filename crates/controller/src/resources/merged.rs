@@ -4,9 +4,8 @@
 //! in each phase.
 
 use crate::agreement::message::Notice;
+use hearth_types::NotifyList;
 use std::collections::{BTreeMap, BTreeSet};
-
-const PREFIX: &str = "CRM_meta_notify_";
 
 /// Returns true if one call of the agent can deliver both. Agents take a demotion and a promotion for one switch, so those
 /// stay apart.
@@ -15,33 +14,21 @@ pub(super) fn can_merge(one: &Notice, other: &Notice) -> bool {
         && matches!(one.operation.as_str(), "start" | "stop")
 }
 
-/// Returns the instances in one list, each with its number and node.
-pub(super) fn list<'a>(notice: &'a Notice, name: &str) -> impl Iterator<Item = (usize, (&'a str, &'a str))> {
-    let values = |kind: &str| {
-        let prefix = format!("{PREFIX}{name}_{kind}=");
-        notice.words.iter().find_map(|word| word.strip_prefix(&prefix)).unwrap_or_default().split_whitespace()
-    };
-    let number = |id: &str| id.rsplit(':').next().and_then(|number| number.parse().ok()).unwrap_or(0);
-    values("resource").zip(values("uname")).map(move |instance| (number(instance.0), instance))
-}
-
 /// Returns the agent's arguments for notifications that can be merged, oldest first. They describe the state before all of the
 /// operations: each acting node knows best about itself, and the newest notification about the others.
 pub(super) fn merged_words(notices: &[&Notice]) -> Vec<String> {
     let Some(newest) = notices.last() else { return Vec::new() };
     let actors: BTreeSet<&str> = notices.iter().map(|notice| notice.node.as_str()).collect();
-    let merge = |word: &String| {
-        let (key, _) = word.split_once('=')?;
-        let (name, kind) = key.strip_prefix(PREFIX)?.split_once('_')?;
-        let mut all: BTreeMap<_, _> = list(newest, name).filter(|(_, (_, node))| !actors.contains(node)).collect();
+    let merge = |name| {
+        let mut all = BTreeMap::from_iter(NotifyList::decode(name, &newest.words).instances);
+        all.retain(|_, node| !actors.contains(node));
         for notice in notices {
-            all.extend(list(notice, name).filter(|(_, (_, node))| *node == notice.node.as_str()));
+            let instances = NotifyList::decode(name, &notice.words).instances.into_iter();
+            all.extend(instances.filter(|(_, node)| *node == notice.node.as_str()));
         }
-        let values: Vec<&str> = all.into_values().map(|(id, node)| if kind == "uname" { node } else { id }).collect();
-        // Agents recognise an empty list by a blank.
-        Some(format!("{key}={}", if values.is_empty() { " ".to_owned() } else { values.join(" ") }))
+        NotifyList { name, instances: all.into_iter().collect() }.encode(&newest.of)
     };
-    newest.words.iter().map(|word| merge(word).unwrap_or_else(|| word.clone())).collect()
+    NotifyList::names(&newest.words).flat_map(merge).collect()
 }
 
 #[cfg(test)]
@@ -50,7 +37,7 @@ mod tests {
 
     fn words(lists: &[(&str, &str, &str)]) -> Vec<String> {
         let pair = |(name, ids, nodes): &(&str, &str, &str)| {
-            [format!("{PREFIX}{name}_resource={ids}"), format!("{PREFIX}{name}_uname={nodes}")]
+            [format!("CRM_meta_notify_{name}_resource={ids}"), format!("CRM_meta_notify_{name}_uname={nodes}")]
         };
         lists.iter().flat_map(pair).collect()
     }

@@ -2,10 +2,10 @@
 
 use crate::cluster::Cluster;
 use hearth_cib::{Record, ResourceState};
-use hearth_types::{NodeName, OpAction, ResourceId, copy_name, plain_name, promoted_name};
+use hearth_types::{Instance, NodeName, NotifyList, OpAction, ResourceId};
 
 /// The instance of a clone on one node.
-pub(super) struct Instance<'a> {
+pub(super) struct NodeInstance<'a> {
     pub(super) node: &'a NodeName,
     pub(super) is_active: bool,
     is_promoted: bool,
@@ -29,7 +29,7 @@ pub(super) struct Transition<'a> {
 
 /// Returns the OCF name of an operation on an instance or a promoted role.
 pub(super) fn operation(resource: &ResourceId, action: OpAction) -> &'static str {
-    match (plain_name(resource.as_str()).1, action) {
+    match (Instance::split(resource.as_str()).1.is_promoted(), action) {
         (true, OpAction::Start) => "promote",
         (true, _) => "demote",
         (false, OpAction::Start) => "start",
@@ -44,15 +44,15 @@ fn is_active(record: &Record, id: &ResourceId, node: &NodeName) -> bool {
 }
 
 /// Returns the instances of a primitive, in the order of the nodes. An instance on a silent node counts as inactive.
-pub(super) fn instances<'a>(cluster: &Cluster, record: &'a Record, of: &str) -> Vec<Instance<'a>> {
-    let roles = (0..).map(|number| ResourceId::from(promoted_name(of, number)));
+pub(super) fn instances<'a>(cluster: &Cluster, record: &'a Record, of: &str) -> Vec<NodeInstance<'a>> {
+    let roles = (0..).map(|number| Instance::Promoted(number).id(of));
     let roles: Vec<ResourceId> = roles.take_while(|id| record.model.resource(id).is_some()).collect();
     let instance = |node: &'a NodeName| {
-        let id = ResourceId::from(copy_name(of, node.as_str()));
+        let id = Instance::OnNode(node.as_str()).id(of);
         record.model.resource(&id)?;
         let is_alive = node == cluster.local() || cluster.members().is_alive(node);
         let runs = |id: &ResourceId| is_alive && is_active(record, id, node);
-        Some(Instance { node, is_active: runs(&id), is_promoted: roles.iter().any(runs) })
+        Some(NodeInstance { node, is_active: runs(&id), is_promoted: roles.iter().any(runs) })
     };
     record.node_order.iter().filter_map(instance).collect()
 }
@@ -66,7 +66,7 @@ pub(super) fn implied_stops<'a>(
     previous.node_order.iter().filter(was_lost).flat_map(move |node| {
         let stopped = previous.active_on(node).filter(move |id| current.flag(id, node).is_none());
         let specs = stopped.filter(move |id| is_active(previous, id, node)).filter_map(|id| previous.spec(id));
-        specs.filter(|spec| spec.is_notified() && !spec.is_right()).map(move |spec| (node, spec.primitive()))
+        specs.filter(|spec| spec.is_notified() && !spec.is_promoted_role()).map(move |spec| (node, spec.primitive()))
     })
 }
 
@@ -83,27 +83,22 @@ impl Transition<'_> {
     }
 
     /// Returns the variables as `NAME=VALUE`. As in Pacemaker, the roles are those before the transition.
-    pub(super) fn variables(&self, of: &str, instances: &[Instance<'_>]) -> Vec<String> {
+    pub(super) fn variables(&self, of: &str, instances: &[NodeInstance<'_>]) -> Vec<String> {
         let is_running = |node: &&NodeName| instances.iter().any(|it| it.node == *node && it.is_active);
         let demoted = self.demoted.filter(|_| self.operation == "promote").filter(is_running);
         let was_active =
-            |it: &Instance<'_>| if it.node == self.node { self.operation != "start" } else { it.is_active };
-        let was_promoted = |it: &Instance<'_>| match self.operation {
+            |it: &NodeInstance<'_>| if it.node == self.node { self.operation != "start" } else { it.is_active };
+        let was_promoted = |it: &NodeInstance<'_>| match self.operation {
             "promote" if it.node == self.node => demoted == Some(it.node),
             "demote" if it.node == self.node => true,
             _ => was_active(it) && (it.is_promoted || demoted == Some(it.node)),
         };
 
         let mut variables = Vec::new();
-        let mut add_list = |name: &str, contains: &dyn Fn(&Instance<'_>) -> bool| {
+        let mut add_list = |name: &str, contains: &dyn Fn(&NodeInstance<'_>) -> bool| {
             let listed = instances.iter().enumerate().filter(|(_, it)| contains(it));
-            let (ids, nodes): (Vec<String>, Vec<String>) =
-                listed.map(|(number, it)| (format!("{of}:{number}"), it.node.to_string())).unzip();
-            for (kind, values) in [("resource", ids), ("uname", nodes)] {
-                // Agents recognise an empty list by a blank.
-                let values = if values.is_empty() { " ".to_owned() } else { values.join(" ") };
-                variables.push(format!("CRM_meta_notify_{name}_{kind}={values}"));
-            }
+            let instances = listed.map(|(number, it)| (number, it.node.as_str())).collect();
+            variables.extend(NotifyList { name, instances }.encode(of));
         };
         for operation in ["start", "stop", "promote", "demote"] {
             add_list(operation, &|it| {

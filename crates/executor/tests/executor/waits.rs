@@ -110,7 +110,7 @@ fn a_dependent_stops_only_with_the_last_instance_of_a_clone() {
     let text = "clone disks disk meta globally-unique=true clone-max=2 clone-node-max=2\norder o Mandatory: disks app";
     let numbered = |groups: &[&str]| {
         let mut model = model(groups);
-        for spec in model.groups.iter_mut().flat_map(|group| &mut group.resources).filter(|spec| spec.is_copy()) {
+        for spec in model.groups.iter_mut().flat_map(|group| &mut group.resources).filter(|spec| spec.is_cloned()) {
             spec.owns.insert(format!("instance:{}", spec.id));
         }
         model

@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::time::Duration;
-use hearth_types::{OpAction, ResourceSpec};
+use hearth_types::{OpAction, ResourceSpec, meta_variable};
 use serde::{Deserialize, Serialize};
 
 /// The operation parameter that selects the depth of a monitor. Agents read it without the prefix of parameters.
@@ -69,7 +69,7 @@ impl Operations {
             (operation != Operation::default()).then_some((action, operation))
         };
         let others = names.into_iter().filter_map(other).collect();
-        let variable = |(name, value): &(String, String)| (meta_variable(&name.replace('-', "_")), value.clone());
+        let variable = |(name, value): &(String, String)| (meta_variable(name), value.clone());
         Operations {
             monitors: (!written.is_empty()).then_some(monitors),
             others,
@@ -116,10 +116,6 @@ impl Operations {
         }
         variables
     }
-}
-
-fn meta_variable(name: &str) -> String {
-    format!("OCF_RESKEY_CRM_meta_{name}")
 }
 
 fn compile(written: &Written, defaults: &Written) -> Operation {

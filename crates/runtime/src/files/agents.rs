@@ -2,7 +2,7 @@
 
 use hearth_agents::script::{self, Scripts};
 use hearth_config::{Complaint, Config, Level, Sources};
-use hearth_types::{NodeName, ResourceKind, ResourceSpec, plain_name};
+use hearth_types::{NodeName, ResourceKind, ResourceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
@@ -20,7 +20,7 @@ pub(super) fn parameters(sources: &Sources, config: &Config) -> Vec<Complaint> {
     let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
     for (spec, path) in asked {
         // All copies of a clone are told the same.
-        if spec.is_copy() && !seen.insert(plain_name(spec.id.as_str()).0) {
+        if spec.is_cloned() && !seen.insert(spec.primitive()) {
             continue;
         }
         let manual =

@@ -107,7 +107,7 @@ impl Planner<'_> {
             self.nodes[at].groups += 1;
         }
         // The last node gets a group in spite of a quarantine or repeated failures, and part of a group in spite of a failed member.
-        let obstacle = obstacle(&self.record, self.view, group, &node).filter(|_| moves && !group.is_copy());
+        let obstacle = obstacle(&self.record, self.view, group, &node).filter(|_| moves && !group.is_instance());
         Destination { blocker: obstacle.map(|it| Blocker::Obstacle(node.clone(), it.text)), node: Some(node), members }
     }
 
@@ -129,7 +129,7 @@ impl Planner<'_> {
                 && !self.record.model.is_witness(node)
                 && score.is_none_or(|it| it.value() < 0)
         };
-        match self.record.node_order.iter().find(is_unscored).filter(|_| group.resources[0].is_right()) {
+        match self.record.node_order.iter().find(is_unscored).filter(|_| group.resources[0].is_promoted_role()) {
             Some(node) => Blocker::Unscored(node.clone()),
             None => Blocker::Constraints,
         }

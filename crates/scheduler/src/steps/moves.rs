@@ -37,7 +37,7 @@ impl Planner<'_> {
     ///
     /// The group does not wait while a node is away, because this may be its failover.
     fn undefined_here(&self, group: &GroupSpec) -> Option<String> {
-        let is_from_crm = !self.view.rules.is_empty() && (group.preferred.is_empty() || group.is_copy());
+        let is_from_crm = !self.view.rules.is_empty() && (group.preferred.is_empty() || group.is_instance());
         let is_complete = || self.record.node_order.iter().all(|node| self.view.alive.contains(node));
         let why = "resources.crm on the DC does not define it; copy the file there and run `hearth reload`";
         (is_from_crm && !self.targets.contains_key(&group.id) && is_complete()).then(|| why.into())
@@ -70,7 +70,7 @@ impl Planner<'_> {
         if stops_first.is_some() {
             return (self.reason_of(group), stops_first);
         }
-        let stranded = |obstacle: &Obstacle| match group.is_copy() {
+        let stranded = |obstacle: &Obstacle| match group.is_instance() {
             true => since::hindered(current, &obstacle.text),
             false => format!("{current} {}, and no other node can run it", obstacle.text),
         };
@@ -78,7 +78,7 @@ impl Planner<'_> {
             let refused = self.set_limit(group, &extent).err();
             let uncovered = self.cover_members(group, current);
             let fault =
-                obstacle.as_ref().filter(|_| is_permitted_part && !group.is_copy() && !target.has_alternative());
+                obstacle.as_ref().filter(|_| is_permitted_part && !group.is_instance() && !target.has_alternative());
             let fault = fault.map(stranded);
             let blocked = fault.or(extent.reason).or(refused).or(uncovered);
             // A request that constraints outweigh is not waiting for anything.

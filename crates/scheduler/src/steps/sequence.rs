@@ -86,7 +86,7 @@ impl Planner<'_> {
     pub(super) fn pending_demotion(&self, group: &GroupSpec, kept: usize) -> Option<String> {
         let node = &self.record.assignments.get(&group.id)?.node;
         let members = group.resources.iter().take(self.included(group)).skip(kept);
-        let is_replica = |it: &&ResourceSpec| !it.is_right() && self.view.graph.is_promotable(it);
+        let is_replica = |it: &&ResourceSpec| !it.is_promoted_role() && self.view.graph.is_promotable(it);
         members.filter(is_replica).filter(|it| self.record.flag(&it.id, node).is_some()).find_map(|member| {
             let role = Vertex { promoted: true, ..Vertex::of(member) };
             let primary = self.pending(&role, Action::Stop).first()?.node;

@@ -12,7 +12,7 @@ use hearth_types::{GroupId, GroupSpec, NodeName};
 pub fn confined_groups(record: &Record, view: &Alive, node: &NodeName) -> BTreeSet<GroupId> {
     let others = || record.node_order.iter().enumerate().filter(|(_, other)| *other != node);
     let is_excluded = |group: &&GroupSpec| {
-        !group.is_copy()
+        !group.is_instance()
             && others().all(|(_, other)| obstacle(record, view, group, other).is_some_and(|it| it.is_configured()))
     };
     let mut confined: BTreeSet<GroupId> =

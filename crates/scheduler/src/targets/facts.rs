@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use hearth_cib::{Record, ResourceState};
 use hearth_model::graph::Management;
 use hearth_model::{Model, Score, Unit};
-use hearth_types::{FailurePolicy, GroupId, GroupSpec, NodeName, OnFail, ResourceSpec, copy_name, promoted_name};
+use hearth_types::{FailurePolicy, GroupId, GroupSpec, Instance, NodeName, OnFail, ResourceSpec};
 
 /// Units of the file and what they are called in the record.
 pub(crate) struct Groups<'a> {
@@ -43,22 +43,22 @@ impl<'a> Groups<'a> {
     /// The group of a unit on a node: its copy there, or the only one.
     fn on(&self, unit: &Unit, node: &NodeName) -> GroupId {
         match &unit.clone {
-            Some(_) => GroupId::from(copy_name(&unit.id().text, node.as_str())),
+            Some(_) => Instance::OnNode(node.as_str()).id(&unit.id().text),
             None => GroupId::from(unit.id().text.as_str()),
         }
     }
 
     /// Rights to be promoted, as far as the record has them.
     pub(super) fn rights(&self, unit: &Unit) -> Vec<GroupId> {
-        let right = |number| GroupId::from(promoted_name(&unit.id().text, number));
+        let right = |number| Instance::Promoted(number).id(&unit.id().text);
         (0..self.record.node_order.len()).map(right).take_while(|id| self.record.model.group(id).is_some()).collect()
     }
 
     /// Returns true if the cluster state has numbered instances of a unit, in place of one for each node.
     pub(super) fn is_numbered(&self, unit: &Unit) -> bool {
-        let first = || self.record.model.group(&copy_name(&unit.id().text, "0").into());
+        let first = || self.record.model.group(&Instance::Numbered(0).id(&unit.id().text));
         unit.has_numbered_instances(&self.model.defaults)
-            && first().is_some_and(|group| group.resources[0].instance_number().is_some())
+            && first().is_some_and(|group| group.resources[0].is_numbered())
     }
 
     /// Every group of a unit, or every right.
@@ -66,8 +66,7 @@ impl<'a> Groups<'a> {
         match (promoted && unit.clone.is_some(), &unit.clone) {
             (true, _) => self.rights(unit),
             (false, Some(_)) if self.is_numbered(unit) => {
-                let instances =
-                    (0..).map(|number: usize| GroupId::from(copy_name(&unit.id().text, &number.to_string())));
+                let instances = (0..).map(|number| Instance::Numbered(number).id(&unit.id().text));
                 instances.take_while(|id| self.record.model.group(id).is_some()).collect()
             }
             (false, Some(_)) => self.record.node_order.iter().map(|node| self.on(unit, node)).collect(),

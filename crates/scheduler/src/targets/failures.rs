@@ -7,7 +7,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
 use hearth_model::{Constraint, Score};
-use hearth_types::{FailureScope, NodeName, OnFail, OpAction, plain_name};
+use hearth_types::{FailureScope, Instance, NodeName, OnFail, OpAction};
 
 impl Groups<'_> {
     /// Moves the units that a failed unit is colocated with, if more of it can run elsewhere and nothing else is harmed.
@@ -82,12 +82,12 @@ impl Groups<'_> {
         // The failures of an instance and of its promoted role count together, and ban the whole instance.
         let mut totals = BTreeMap::new();
         for ((id, node, action), failure) in self.record.failures.iter() {
-            let (name, is_right) = plain_name(id.as_str());
+            let (name, instance) = Instance::split(id.as_str());
             let scope = self.record.spec(id).map_or(FailureScope::Instance, |spec| spec.failure_scope(failure.code));
             // An ignored failure moves nothing, and a blocked resource waits for the operator where it is.
             let on_fail = view.failing.on_fail(id);
             let (closes, counts) = match action {
-                OpAction::Start => (self.record.is_banned_by_start(&view.failing, id, node), is_right),
+                OpAction::Start => (self.record.is_banned_by_start(&view.failing, id, node), instance.is_promoted()),
                 OpAction::Monitor if on_fail == OnFail::Ignore || on_fail.waits_for_people() => (false, false),
                 OpAction::Monitor => (scope != FailureScope::Instance, true),
                 _ => (false, false),
@@ -100,7 +100,7 @@ impl Groups<'_> {
                 Some(_) if scope == FailureScope::Cluster => {
                     (0..self.record.node_order.len()).for_each(|at| present.close(name, at));
                 }
-                Some(at) if is_right => present.set_promotion(name, at, Score::NEVER),
+                Some(at) if instance.is_promoted() => present.set_promotion(name, at, Score::NEVER),
                 Some(at) => present.close(name, at),
                 None => {}
             }

@@ -6,7 +6,7 @@ use crate::score::{Before, Present};
 use alloc::vec;
 use alloc::vec::Vec;
 use hearth_model::graph::{Action, Edge, Strength};
-use hearth_types::{GroupId, NodeName, copy_name, plain_name};
+use hearth_types::{GroupId, Instance, NodeName};
 
 impl Groups<'_> {
     /// Adds all order constraints to the targets.
@@ -85,7 +85,7 @@ impl Groups<'_> {
     /// Returns true if a group has had its node for longer than an instance on that node has been assigned.
     fn is_assigned_before(&self, group: &GroupId, instance: &GroupId) -> bool {
         let assignments = &self.record.assignments;
-        let is_there = |node: &NodeName| copy_name(plain_name(instance.as_str()).0, node.as_str()) == instance.as_str();
+        let is_there = |node: &NodeName| Instance::split(instance.as_str()).1 == Instance::OnNode(node.as_str());
         let own = assignments.get(group).filter(|own| is_there(&own.node));
         own.is_some_and(|own| assignments.get(instance).is_none_or(|other| own.id < other.id))
     }
@@ -121,8 +121,9 @@ impl Groups<'_> {
             (edge.action, edge.strength, edge.same_node) == (Action::Start, Strength::Mandatory, true)
                 && unit.members.iter().any(|member| member.id.text == edge.other.resource)
         };
-        let id = edges.start.iter().any(is_tied).then(|| copy_name(&unit.id().text, node.as_str()))?;
-        firsts.iter().find(|first| first.as_str() == id)
+        let id: GroupId =
+            edges.start.iter().any(is_tied).then(|| Instance::OnNode(node.as_str()).id(&unit.id().text))?;
+        firsts.iter().find(|first| **first == id)
     }
 
     fn add_start_order(&self, before: &Before, targets: &mut Targets) {

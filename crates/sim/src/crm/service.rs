@@ -5,7 +5,7 @@ use super::journal::{Action, Ending, Entry, Fact, Instance};
 use crate::agent::{Fate, LiveOp};
 use crate::{Mutant, Rng, World};
 use hearth_control::{AttributeOf, Request};
-use hearth_types::{OpAction, OpOutcome, ResourceSpec, plain_name};
+use hearth_types::{OpAction, OpOutcome, ResourceSpec};
 
 /// The agent that can reload the parameter `level`.
 pub(super) const RELOADING_AGENT: &str = "ocf:sim:Reloading";
@@ -44,8 +44,8 @@ pub fn is_service(spec: &ResourceSpec) -> bool {
 }
 
 fn instance(node: usize, spec: &ResourceSpec) -> Instance {
-    let role = if spec.is_right() { Role::Promoted } else { Role::Started };
-    Instance { name: plain_name(spec.id.as_str()).0.to_owned(), role, node }
+    let role = if spec.is_promoted_role() { Role::Promoted } else { Role::Started };
+    Instance { name: spec.primitive().to_owned(), role, node }
 }
 
 /// Returns the action that the agent is called with, or `None` if the operation changes nothing.
@@ -74,7 +74,7 @@ impl World {
 
     /// Returns true if the resource is the clone instance of another node. The agent runner calls no agent for it.
     fn is_foreign(&self, node: usize, spec: &ResourceSpec) -> bool {
-        spec.is_copy_of_another(self.site.name(node))
+        spec.belongs_to_other_node(self.site.name(node))
     }
 
     pub(crate) fn begin_service_op(&mut self, node: usize, op: &LiveOp) {

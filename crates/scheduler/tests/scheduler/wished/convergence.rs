@@ -8,7 +8,7 @@ use crate::story::Story;
 use hearth_cib::{AttributeChange, Entry, Holder, Stage};
 use hearth_crm::Level;
 use hearth_scheduler::score::{Position, Present};
-use hearth_types::{GroupId, NodeName, ResourceId, plain_name};
+use hearth_types::{GroupId, Instance, NodeName, ResourceId};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
@@ -101,7 +101,8 @@ fn pending(story: &Story) -> Vec<(ResourceId, NodeName, &'static str)> {
 
 /// Completes one action. An instance of a promotable clone sets its score when it starts, and deletes it when it stops.
 fn complete(story: &mut Story, seed: u64, (id, on, what): &(ResourceId, NodeName, &str)) {
-    let (name, is_role) = plain_name(id.as_str());
+    let (name, instance) = Instance::split(id.as_str());
+    let is_role = instance.is_promoted();
     if !is_role && story.record.model.resource(&format!("{name}:promoted").into()).is_some() {
         let hash = name.bytes().chain(on.as_str().bytes()).fold(seed, |hash, byte| hash * 31 + u64::from(byte));
         let score = Rng(hash).pick(&["10", "10", "100", "1000"]);

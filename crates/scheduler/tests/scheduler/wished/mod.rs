@@ -9,8 +9,8 @@ use crate::story::{Story, print};
 use hearth_cib::{AttributeChange, Entry, Holder, ResourceState};
 use hearth_model::{Model, Rules};
 use hearth_types::{
-    AgentClass, GroupId, GroupSpec, NodeName, OnStopFail, OpTimeouts, ResourceId, ResourceKind, ResourceSpec,
-    copy_name, promoted_name,
+    AgentClass, CloneOptions, GroupId, GroupSpec, Instance, NodeName, OnStopFail, OpTimeouts, ResourceId, ResourceKind,
+    ResourceSpec,
 };
 use proptest::prelude::*;
 use std::collections::BTreeSet;
@@ -21,16 +21,14 @@ fn node(name: &str) -> NodeName {
     NodeName::from(name)
 }
 
-fn spec(id: String, exclusive: bool) -> ResourceSpec {
-    let owns = if exclusive { BTreeSet::from([id.clone()]) } else { BTreeSet::new() };
-    let args = if exclusive { Vec::new() } else { vec!["CRM_meta_clone_max=3".to_owned()] };
+fn spec(id: &str) -> ResourceSpec {
     ResourceSpec {
         id: ResourceId::from(id),
         class: AgentClass::Heartbeat,
         agent: "ocf:heartbeat:any".into(),
-        args,
+        args: Vec::new(),
         kind: ResourceKind::Script,
-        owns,
+        owns: BTreeSet::from([id.to_owned()]),
         timeouts: OpTimeouts::default(),
         monitor: None,
         on_stop_fail: OnStopFail::Block,
@@ -44,20 +42,23 @@ fn groups(model: &Model) -> Vec<GroupSpec> {
     for unit in &model.units {
         let (id, names) = (&unit.id().text, || unit.members.iter().map(|member| &member.id.text));
         if unit.clone.is_none() {
-            let resources = names().map(|name| spec(name.clone(), true)).collect();
+            let resources = names().map(|name| spec(name)).collect();
             groups.push(GroupSpec { id: GroupId::from(id.as_str()), preferred: Vec::new(), resources });
             continue;
         }
         for on in NODES {
-            let resources = names().map(|name| spec(copy_name(name, on), false)).collect();
+            let resources =
+                names().map(|name| spec(name).to_instance(Instance::OnNode(on), 0, &CloneOptions::default())).collect();
             let preferred = vec![node(on), node("nobody")];
-            groups.push(GroupSpec { id: GroupId::from(copy_name(id, on)), preferred, resources });
+            groups.push(GroupSpec { id: Instance::OnNode(on).id(id), preferred, resources });
         }
         let meta = unit.meta(&model.defaults);
         let rights = if meta.promotable == Some(true) { meta.promoted_max.unwrap_or(1) as usize } else { 0 };
         for number in 0..rights {
-            let resources = names().map(|name| spec(promoted_name(name, number), true)).collect();
-            groups.push(GroupSpec { id: GroupId::from(promoted_name(id, number)), preferred: Vec::new(), resources });
+            let resources = names()
+                .map(|name| spec(name).to_instance(Instance::Promoted(number), 0, &CloneOptions::default()))
+                .collect();
+            groups.push(GroupSpec { id: Instance::Promoted(number).id(id), preferred: Vec::new(), resources });
         }
     }
     groups

@@ -4,7 +4,7 @@ use super::{Judge, Kind, Phase, Violation};
 use crate::crm::design::{Role, Unit};
 use crate::layout::name as node_name;
 use hearth_control::{GroupView, Status};
-use hearth_types::{Timestamp, plain_name};
+use hearth_types::Timestamp;
 
 impl Judge {
     pub(super) fn check_status(&self, status: &Status, now: Timestamp) -> Vec<Violation> {
@@ -35,7 +35,8 @@ impl Judge {
     fn status_errors(&self, status: &Status) -> impl Iterator<Item = String> {
         let mut shown = Vec::new();
         for view in status.resources.iter().filter(|view| view.state == "started") {
-            let (name, is_promoted) = plain_name(&view.id);
+            let (name, instance) = hearth_types::Instance::split(&view.id);
+            let is_promoted = instance.is_promoted();
             let node = (0..self.design.nodes).find(|node| view.node.as_deref() == Some(node_name(*node).as_str()));
             shown.extend(node.map(|node| (name, if is_promoted { Role::Promoted } else { Role::Started }, node)));
         }
@@ -67,7 +68,8 @@ impl Judge {
 
     /// Returns true if every member of the group with this id in the status is running.
     fn runs_group(&self, id: &str) -> bool {
-        let (name, is_promoted) = plain_name(id);
+        let (name, instance) = hearth_types::Instance::split(id);
+        let is_promoted = instance.is_promoted();
         let Some(unit) = self.design.unit(name) else { return false };
         let role = if is_promoted { Role::Promoted } else { Role::Started };
         let is_meant = |node: &usize| id.split_once('@').is_none_or(|(_, it)| it == node_name(*node).as_str());

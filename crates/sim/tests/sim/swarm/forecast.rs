@@ -7,7 +7,7 @@ use hearth_control::{GroupView, LossView, Status};
 use hearth_sim::layout::ms;
 use hearth_sim::swarm::{draw, draw_sparse};
 use hearth_sim::{Act, FeatureAct, Rng, World, crm, story};
-use hearth_types::{Timestamp, plain_name};
+use hearth_types::{Instance, Timestamp};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -83,17 +83,17 @@ fn owner(world: &World, before: &Status, group: &GroupView) -> Option<String> {
 
 /// Returns true if a group is part of a clone, and another part in the same role is running.
 fn is_covered_by_other_instance(world: &World, group: &GroupView) -> bool {
-    let is_other = |it: &GroupView| it.state == "started" && plain_name(&it.id) == plain_name(&group.id);
-    plain_name(&group.id).0 != group.id && statuses(world).any(|status| status.groups.iter().any(is_other))
+    let is_other = |it: &GroupView| it.state == "started" && name_and_role(&it.id) == name_and_role(&group.id);
+    name_and_role(&group.id).0 != group.id && statuses(world).any(|status| status.groups.iter().any(is_other))
 }
 
 /// Returns true if a promotable clone has a stopped instance. It has no score, so the forecast does not count on its promotion.
 fn has_unscored_instance(status: &Status) -> bool {
-    let is_promotable = |name| status.groups.iter().any(|it| plain_name(&it.id) == (name, true));
+    let is_promotable = |name| status.groups.iter().any(|it| name_and_role(&it.id) == (name, true));
     status
         .groups
         .iter()
-        .any(|it| it.state != "started" && matches!(plain_name(&it.id), (name, false) if is_promotable(name)))
+        .any(|it| it.state != "started" && matches!(name_and_role(&it.id), (name, false) if is_promotable(name)))
 }
 
 /// Returns true if neither node is preferred for a group. The number of their groups then decides, and that depends on which group
@@ -131,7 +131,7 @@ fn compare(mut world: World, counts: &[AtomicUsize; 2]) -> Option<String> {
         for group in status.groups.iter().filter(|group| group.state == "started") {
             let (loss, real) = (group.losses.iter().find(|loss| loss.node == *lost), owner(&after, status, group));
             // The manual names the two cases in which the node can differ. Even then, a promised failover must happen.
-            let has_roles = status.groups.iter().any(|it| plain_name(&it.id).1);
+            let has_roles = status.groups.iter().any(|it| name_and_role(&it.id).1);
             let runs_on =
                 |node: &Option<String>| real == *node || (has_roles && real.is_some()) || is_tie(group, [node, &real]);
             let is_true = match loss {
@@ -200,4 +200,10 @@ fn a_failing_fence_device_degrades_the_status_of_every_node() {
 #[test]
 fn a_standby_without_any_link_is_no_standby() {
     assert_eq!(compare(with_haresources(1046), &Default::default()), None);
+}
+
+/// Returns the configured name in the id of a group, and whether the group is a promoted role.
+fn name_and_role(id: &str) -> (&str, bool) {
+    let (name, instance) = Instance::split(id);
+    (name, instance.is_promoted())
 }
