@@ -1,6 +1,6 @@
 //! Constraints of three and more, taken apart into pairs.
 
-use crate::model::{Action, Kind, Name, Order, Parts, Role, Together};
+use crate::model::{Action, Name, Order, Parts, Role, Together};
 use crate::score::Score;
 
 /// One resource keeps to another, or away from it.
@@ -71,11 +71,6 @@ impl Together {
 }
 
 impl Order {
-    /// Whether the second may not run without the first.
-    pub fn is_strict(&self) -> bool {
-        self.kind == Kind::Mandatory
-    }
-
     /// Who comes after whom.
     pub fn pairs(&self, mut found: impl FnMut(After<'_>)) {
         let sets = match &self.parts {

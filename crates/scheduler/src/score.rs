@@ -12,6 +12,6 @@ mod rank;
 mod why;
 
 pub use converge::{Arrangement, Position, converge};
-pub use present::{Before, Place, Present};
+pub use present::{Place, Present};
 pub use rank::Rank;
 pub use why::{Held, Line, Reason, Why};

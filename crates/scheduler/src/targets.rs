@@ -143,7 +143,7 @@ pub(crate) fn targets(record: &Record, view: &Alive, earlier: Option<&Transition
         all.add_targets(unit, place, &mut targets);
     }
     all.add_tiers(&mut targets);
-    all.add_orders(&all.running(), &mut targets);
+    all.add_orders(&mut targets);
     for (group, target) in &mut targets {
         target.observe(record, view, group);
     }

@@ -1,8 +1,8 @@
-//! Compiles order constraints, and the orders that anti-colocations imply, into edges.
+//! Compiles the [`OrderedPair`]s of a model, and the orders that anti-colocations imply, into edges.
 
 use crate::graph::cycles::Waits;
 use crate::graph::{Action, Edge, Strength, Vertex};
-use crate::{Action as Written, After, Constraint, Follows, Kind, Model, Name, Order, Role, Score};
+use crate::{Constraint, Follows, Kind, Model, Name, OrderEnd as End, OrderedPair, Role, Score};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec;
 use alloc::vec::Vec;
@@ -12,20 +12,6 @@ type Wait = (Vertex, Action, Edge);
 
 /// A unit in one role: its index in the model, and whether the role is the promoted one.
 type UnitRole = (usize, bool);
-
-/// One end of an order: a whole unit or one of its members.
-#[derive(Clone, Copy)]
-struct End {
-    unit: UnitRole,
-    member: Option<usize>,
-    action: Action,
-}
-
-impl End {
-    fn inverse(self) -> End {
-        End { action: if self.action == Action::Start { Action::Stop } else { Action::Start }, ..self }
-    }
-}
 
 /// The properties of an [`Edge`] apart from its ends.
 #[derive(Clone, Copy)]
@@ -50,13 +36,16 @@ struct Compiler<'a> {
 /// Returns the edges of all order constraints.
 pub(crate) fn compile(model: &Model) -> Vec<Wait> {
     let mut compiler = Compiler::new(model);
+    // Edges keep the order of their constraints, which decides the edge that is dropped from a cycle.
+    let mut pairs = model.ordered_pairs().into_iter().peekable();
     for (number, constraint) in model.constraints.iter().enumerate() {
-        match constraint {
-            Constraint::Order(order) => order.pairs(|pair| compiler.add_pair(order, number, &pair)),
-            Constraint::Together(apart) if apart.score == Score::NEVER => {
-                apart.pairs(|pair| compiler.keep_apart(&pair))
-            }
-            _ => {}
+        while let Some(pair) = pairs.next_if(|pair| pair.constraint == number) {
+            compiler.add_pair(&pair);
+        }
+        if let Constraint::Together(apart) = constraint
+            && apart.score == Score::NEVER
+        {
+            apart.pairs(|pair| compiler.keep_apart(&pair));
         }
     }
     let mut waits = core::mem::take(&mut compiler.waits);
@@ -81,13 +70,7 @@ fn drop_cycles(waits: &mut Vec<Wait>, action: Action, mut acyclic: Waits) {
 
 impl<'a> Compiler<'a> {
     fn new(model: &'a Model) -> Compiler<'a> {
-        let mut names = BTreeMap::new();
-        for (index, unit) in model.units.iter().enumerate() {
-            names.extend(unit.names().map(|name| (name.text.as_str(), (index, None))));
-            let members = unit.members.iter().enumerate();
-            names.extend(members.map(|(position, member)| (member.id.text.as_str(), (index, Some(position)))));
-        }
-        let (followers, colocated) = (BTreeMap::new(), BTreeMap::new());
+        let (names, followers, colocated) = (model.positions(), BTreeMap::new(), BTreeMap::new());
         let mut compiler = Compiler { model, names, followers, colocated, waits: Vec::new() };
         compiler.collect_colocations();
         compiler
@@ -122,11 +105,9 @@ impl<'a> Compiler<'a> {
         unit.clone.is_some() && unit.meta(&self.model.defaults).promotable == Some(true)
     }
 
-    fn end(&self, name: &Name, action: Written) -> Option<End> {
-        let (unit, member) = *self.names.get(name.text.as_str())?;
-        let promoted = matches!(action, Written::Promote | Written::Demote) && self.is_promotable(unit);
-        let action = if matches!(action, Written::Start | Written::Promote) { Action::Start } else { Action::Stop };
-        Some(End { unit: (unit, promoted), member, action })
+    /// Returns the end as the executor acts on it: a unit that is not promotable has only its started role.
+    fn effective(&self, end: End) -> End {
+        End { promoted: end.promoted && self.is_promotable(end.unit), ..end }
     }
 
     fn vertex(&self, (unit, promoted): UnitRole, member: usize) -> Vertex {
@@ -134,20 +115,24 @@ impl<'a> Compiler<'a> {
     }
 
     fn vertices(&self, end: End) -> Vec<Vertex> {
-        let all = 0..self.model.units[end.unit.0].members.len();
-        end.member.map_or(all, |member| member..member + 1).map(|member| self.vertex(end.unit, member)).collect()
+        let all = 0..self.model.units[end.unit].members.len();
+        end.member
+            .map_or(all, |member| member..member + 1)
+            .map(|member| self.vertex((end.unit, end.promoted), member))
+            .collect()
     }
 
     /// Returns the member with which an end's action begins, or with which it completes.
     fn member_of(&self, end: End, completes: bool) -> Vertex {
-        let last = self.model.units[end.unit.0].members.len() - 1;
+        let last = self.model.units[end.unit].members.len() - 1;
         let is_last = (end.action == Action::Start) == completes;
-        self.vertex(end.unit, end.member.unwrap_or(if is_last { last } else { 0 }))
+        self.vertex((end.unit, end.promoted), end.member.unwrap_or(if is_last { last } else { 0 }))
     }
 
     /// Returns true if `then` needs the instance of `first` on its own node. A unit that is no clone has only one instance, so
     /// the question does not arise.
-    fn needs_local_instance(&mut self, first: UnitRole, then: UnitRole, is_choice: bool) -> bool {
+    fn needs_local_instance(&mut self, first: End, then: End, is_choice: bool) -> bool {
+        let (first, then) = ((first.unit, first.promoted), (then.unit, then.promoted));
         let (units, defaults) = (&self.model.units, &self.model.defaults);
         if units[first.0].clone.is_none() {
             return false;
@@ -170,37 +155,33 @@ impl<'a> Compiler<'a> {
         colocated.contains(&then)
     }
 
-    fn add_pair(&mut self, order: &Order, number: usize, pair: &After<'_>) {
-        let Some((first, then)) = self.end(pair.first, pair.action).zip(self.end(pair.then, pair.then_action)) else {
-            return;
-        };
-        if order.kind == Kind::Serialize {
+    fn add_pair(&mut self, pair: &OrderedPair) {
+        let (first, then) = (self.effective(pair.first), self.effective(pair.then));
+        if pair.kind == Kind::Serialize {
             return self.serialize(first, then);
         }
-        let is_start_order = first.action == Action::Start && then.action == Action::Start;
-        let is_choice = pair.is_choice && is_start_order;
+        let is_choice = pair.choice.is_some();
         let same_node = match (first.action, then.action) {
-            (Action::Start, Action::Start) => self.needs_local_instance(first.unit, then.unit, is_choice),
+            (Action::Start, Action::Start) => self.needs_local_instance(first, then, is_choice),
             (Action::Stop, Action::Stop) => {
-                self.needs_local_instance(first.unit, then.unit, false)
-                    || self.needs_local_instance(then.unit, first.unit, false)
+                self.needs_local_instance(first, then, false) || self.needs_local_instance(then, first, false)
             }
             _ => false,
         };
-        let is_mandatory = order.kind == Kind::Mandatory && !is_choice;
-        let propagates = is_mandatory && is_start_order && order.and_back;
-        let has_one_predecessor = self.model.units[first.unit.0].clone.is_none();
+        let is_mandatory = pair.kind == Kind::Mandatory && !is_choice;
+        let propagates = is_mandatory && pair.orders(Action::Start) && pair.and_back;
+        let has_one_predecessor = self.model.units[first.unit].clone.is_none();
         let awaits_peers = !(same_node || is_choice || (propagates && has_one_predecessor));
         // Only a start can be made to wait for good, unless the stop of a predecessor forces that of its dependent.
         let strength = |then: End| match is_mandatory && (propagates || then.action == Action::Start) {
             true => Strength::Mandatory,
             false => Strength::Optional,
         };
-        let forward = if is_choice { Strength::AnyOf(number) } else { strength(then) };
+        let forward = pair.choice.map_or(strength(then), Strength::AnyOf);
         self.add(first, then, Tie { strength: forward, same_node, propagates, awaits_peers });
-        if order.and_back {
+        if pair.and_back {
             let same_node = match (first.action, then.action) {
-                (Action::Stop, Action::Stop) => self.needs_local_instance(then.unit, first.unit, false),
+                (Action::Stop, Action::Stop) => self.needs_local_instance(then, first, false),
                 _ => same_node,
             };
             let awaits_peers = !same_node && (awaits_peers || is_choice);
@@ -220,14 +201,13 @@ impl<'a> Compiler<'a> {
 
     /// Lets neither resource start on a node before the other one has stopped there.
     fn keep_apart(&mut self, pair: &Follows<'_>) {
-        let end = |name: &Name, role: Option<Role>| match role {
-            Some(Role::Unpromoted) => None,
-            Some(Role::Promoted) => self.end(name, Written::Promote),
-            Some(Role::Started) | None => self.end(name, Written::Start),
+        let end = |name: &Name, role: Option<Role>| {
+            let (unit, member) = *self.names.get(name.text.as_str()).filter(|_| role != Some(Role::Unpromoted))?;
+            Some(self.effective(End { unit, member, promoted: role == Some(Role::Promoted), action: Action::Start }))
         };
         let ends = end(pair.follower, pair.follower_role).zip(end(pair.leader, pair.leader_role));
         let tie = Tie { strength: Strength::Mandatory, same_node: true, propagates: false, awaits_peers: false };
-        if let Some((one, other)) = ends.filter(|(one, other)| one.unit.0 != other.unit.0) {
+        if let Some((one, other)) = ends.filter(|(one, other)| one.unit != other.unit) {
             self.add(one.inverse(), other, tie);
             self.add(other.inverse(), one, tie);
         }
@@ -235,7 +215,7 @@ impl<'a> Compiler<'a> {
 
     /// Lets no start or stop of one end overlap a start or stop of the other. Of two that start together, `first` begins.
     fn serialize(&mut self, first: End, then: End) {
-        let same_node = self.needs_local_instance(first.unit, then.unit, false);
+        let same_node = self.needs_local_instance(first, then, false);
         let tie = Tie { strength: Strength::Optional, same_node, propagates: false, awaits_peers: !same_node };
         self.add(first, then, tie);
         let (firsts, thens) = (self.vertices(first), self.vertices(then));

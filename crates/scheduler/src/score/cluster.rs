@@ -6,9 +6,8 @@ use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Range;
-use hearth_model::After;
-use hearth_model::Score;
-use hearth_model::{Action, Constraint, Kind as OrderKind, Model, Node, Order, Role, Target, Unit};
+use hearth_model::graph::Action;
+use hearth_model::{Constraint, Kind as OrderKind, Model, Node, OrderEnd, OrderedPair, Role, Score, Target, Unit};
 
 /// One resource that keeps to another, or away from it.
 #[derive(Clone, Copy, Debug)]
@@ -67,22 +66,6 @@ pub(crate) struct Ties {
     pub(crate) leads: Vec<usize>,
 }
 
-/// A unit, or one member of it.
-type Place = (usize, Option<usize>);
-
-/// What may not run without what: a unit, or one member of it.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Needs {
-    pub(crate) first: (usize, Option<usize>),
-    pub(crate) promoted: bool,
-    pub(crate) then: (usize, Option<usize>),
-    pub(crate) then_promoted: bool,
-    /// Stops go the other way round.
-    pub(crate) and_back: bool,
-    /// One of all that come first by that constraint is enough.
-    pub(crate) choice: Option<usize>,
-}
-
 /// What is placed as one.
 #[derive(Debug)]
 pub(crate) struct Piece {
@@ -135,11 +118,8 @@ pub(crate) struct Cluster<'a> {
     /// By primitive: no hand touches it.
     pub(crate) unmanaged: Vec<bool>,
     pub(crate) edges: Vec<Edge>,
-    pub(crate) needs: Vec<Needs>,
-    /// Who comes after whom only if both start or stop anyway.
-    pub(crate) turns: Vec<Needs>,
-    /// Whose stop or demotion comes before that of whom, whatever their starts say.
-    pub(crate) ends: Vec<Needs>,
+    /// The orders without whose first action a resource may not start.
+    pub(crate) needs: Vec<OrderedPair>,
     /// By primitive and node: the agent's score for promotion, where it has set one.
     pub(crate) promotion: Vec<Vec<Option<i32>>>,
     /// What else agents have set: attribute, then node.
@@ -168,14 +148,15 @@ impl<'a> Cluster<'a> {
             unmanaged: Vec::new(),
             edges: Vec::new(),
             needs: Vec::new(),
-            turns: Vec::new(),
-            ends: Vec::new(),
             promotion: Vec::new(),
             learned: BTreeMap::new(),
             places,
         };
         cluster.pieces();
         cluster.constraints();
+        cluster.needs = model.ordered_pairs();
+        cluster.needs.iter().filter_map(starts_first).for_each(|unit| cluster.pieces[unit].comes_first = true);
+        cluster.needs.retain(OrderedPair::is_requirement);
         cluster
     }
 
@@ -271,23 +252,15 @@ impl<'a> Cluster<'a> {
     fn constraints(&mut self) {
         let model = self.model;
         // Of all constraints, only locations apply to fence devices.
-        let (mut names, mut items, mut devices) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+        let (mut items, mut devices) = (BTreeMap::new(), BTreeMap::new());
         for (at, unit) in model.units.iter().enumerate() {
             let piece = &self.pieces[at];
             if piece.is_device {
                 devices.extend(unit.names().map(|name| (name.text.as_str(), piece.item)));
                 continue;
             }
-            for name in unit.names() {
-                names.insert(name.text.as_str(), (at, None));
-                items.insert(name.text.as_str(), piece.item);
-            }
-            for (position, member) in unit.members.iter().enumerate() {
-                names.insert(&member.id.text, (at, Some(piece.members.start + position)));
-                if let Some(part) = self.items[piece.item].parts.clone().nth(position) {
-                    items.insert(&member.id.text, part);
-                }
-            }
+            items.extend(unit.names().map(|name| (name.text.as_str(), piece.item)));
+            items.extend(unit.members.iter().map(|it| it.id.text.as_str()).zip(self.items[piece.item].parts.clone()));
         }
         for (constraint, written) in model.constraints.iter().enumerate() {
             match written {
@@ -299,8 +272,8 @@ impl<'a> Cluster<'a> {
                     }
                 }
                 Constraint::Ticket(_, of) => {
-                    for (unit, _) in of.iter().filter_map(|name| names.get(name.text.as_str())) {
-                        self.pieces[*unit].has_ticket = false;
+                    for item in of.iter().filter_map(|name| items.get(name.text.as_str())) {
+                        self.pieces[self.items[*item].unit].has_ticket = false;
                     }
                 }
                 Constraint::Together(together) => together.pairs(|pair| {
@@ -321,29 +294,7 @@ impl<'a> Cluster<'a> {
                         });
                     }
                 }),
-                Constraint::Order(order) => order.pairs(|pair| {
-                    let backwards = |action| matches!(action, Action::Stop | Action::Demote);
-                    let (first, then) = (names.get(pair.first.text.as_str()), names.get(pair.then.text.as_str()));
-                    let (Some(first), Some(then)) = (first, then) else { return };
-                    if let Some(unit) = starts_first(order, &pair, *first, *then) {
-                        self.pieces[unit].comes_first = true;
-                    }
-                    if backwards(pair.action) && backwards(pair.then_action) {
-                        let (promoted, then_promoted) =
-                            (pair.action == Action::Demote, pair.then_action == Action::Demote);
-                        let (first, then) = (*first, *then);
-                        self.ends.push(Needs { first, promoted, then, then_promoted, and_back: false, choice: None });
-                    }
-                    if !backwards(pair.action) && !backwards(pair.then_action) {
-                        let (promoted, then_promoted) =
-                            (pair.action == Action::Promote, pair.then_action == Action::Promote);
-                        let (and_back, choice) = (order.and_back, pair.is_choice.then_some(constraint));
-                        let needs = Needs { first: *first, promoted, then: *then, then_promoted, and_back, choice };
-                        // Where one of several is enough, one there must be.
-                        let is_strict = order.is_strict() || choice.is_some();
-                        if is_strict { self.needs.push(needs) } else { self.turns.push(needs) }
-                    }
-                }),
+                Constraint::Order(_) => {}
             }
         }
         for group in 0..self.items.len() {
@@ -415,10 +366,10 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// The unit of an item, and which of its primitives it is.
-    pub(crate) fn place(&self, item: usize) -> (usize, Option<usize>) {
-        let item = &self.items[item];
-        (item.unit, item.group.map(|_| item.members.start))
+    /// Returns the primitives that one end of an order names.
+    pub(crate) fn members_of(&self, end: OrderEnd) -> Range<usize> {
+        let all = self.pieces[end.unit].members.clone();
+        end.member.map_or(all.clone(), |member| all.start + member..all.start + member + 1)
     }
 
     /// The priority of an item.
@@ -437,19 +388,15 @@ impl<'a> Cluster<'a> {
 }
 
 /// Returns the unit whose start another start or promotion waits for. An order of stops implies the reverse order of starts.
-fn starts_first(order: &Order, pair: &After<'_>, first: Place, then: Place) -> Option<usize> {
-    let (start, promote) = (matches!(pair.action, Action::Start | Action::Promote), Action::Promote);
-    let is_back =
-        matches!((pair.action, pair.then_action), (Action::Stop | Action::Demote, Action::Stop | Action::Demote));
-    let is_forth = start && matches!(pair.then_action, Action::Start | Action::Promote);
-    let (first, then) = match (is_forth, is_back && order.and_back && order.kind != OrderKind::Serialize) {
-        (true, _) => ((first, pair.action == promote), (then, pair.then_action == promote)),
-        (_, true) => ((then, pair.then_action == Action::Demote), (first, pair.action == Action::Demote)),
-        _ => return None,
+fn starts_first(pair: &OrderedPair) -> Option<usize> {
+    let (first, then) = if pair.orders(Action::Start) {
+        (pair.first, pair.then)
+    } else if pair.orders(Action::Stop) && pair.and_back && pair.kind != OrderKind::Serialize {
+        (pair.then, pair.first)
+    } else {
+        return None;
     };
     // Members of one group start in its order.
-    if first.0.0 == then.0.0 && first.0.1.zip(then.0.1).is_some_and(|(first, then)| first < then) {
-        return None;
-    }
-    (!first.1).then_some(first.0.0)
+    let is_implied = first.unit == then.unit && first.member.zip(then.member).is_some_and(|(first, then)| first < then);
+    (!is_implied && !first.promoted).then_some(first.unit)
 }

@@ -1,10 +1,11 @@
 //! What does not run after all, because something that must run first does not.
 
-use crate::score::cluster::{Edge, Kind, Needs};
+use crate::score::cluster::{Edge, Kind};
 use crate::score::place::{Because, Placing, Running};
 use alloc::vec;
 use alloc::vec::Vec;
-use hearth_model::Role;
+use core::ops::Range;
+use hearth_model::{OrderEnd, OrderedPair, Role};
 
 /// Why a primitive does not run though it has a place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +54,7 @@ pub(crate) fn settle(placing: &mut Placing<'_>) -> (Vec<Running>, Vec<Option<Dow
     }
     let mut first = vec![Vec::new(); cluster.pieces.len()];
     for (at, needs) in cluster.needs.iter().enumerate() {
-        first[needs.first.0].push(at);
+        first[needs.first.unit].push(at);
     }
     let changed = (0..cluster.pieces.len()).rev().collect();
     let (is_queued, is_demoted) = (vec![true; cluster.pieces.len()], vec![false; cluster.pieces.len()]);
@@ -70,34 +71,33 @@ pub(crate) fn settle(placing: &mut Placing<'_>) -> (Vec<Running>, Vec<Option<Dow
 }
 
 impl Orders<'_, '_> {
-    fn runs(&self, (unit, member): (usize, Option<usize>), promoted: bool) -> bool {
-        let members = self.placing.cluster.pieces[unit].members.clone();
-        let members = member.map_or(members, |member| member..member + 1);
-        let needed = self.placing.cluster.pieces[unit].min_instances.max(1);
+    fn runs(&self, end: OrderEnd) -> bool {
+        let needed = self.placing.cluster.pieces[end.unit].min_instances.max(1);
         let is_there = |member: usize| {
-            let counts = |(_, is_promoted): &&(usize, bool)| *is_promoted || !promoted;
+            let counts = |(_, is_promoted): &&(usize, bool)| *is_promoted || !end.promoted;
             self.running[member].iter().filter(counts).count() >= needed
         };
-        members.into_iter().all(|member| self.down[member].is_none() && is_there(member))
+        self.placing.cluster.members_of(end).all(|member| self.down[member].is_none() && is_there(member))
     }
 
     /// Whether something else runs that will do as well.
-    fn has_another(&self, needs: &Needs) -> bool {
-        let is_like = |other: &&Needs| other.choice == needs.choice && other.then == needs.then;
+    fn has_another(&self, needs: &OrderedPair) -> bool {
+        let is_like = |other: &&OrderedPair| {
+            other.choice == needs.choice && (other.then.unit, other.then.member) == (needs.then.unit, needs.then.member)
+        };
         let mut others = self.placing.cluster.needs.iter().filter(is_like);
-        needs.choice.is_some() && others.any(|other| self.runs(other.first, other.promoted))
+        needs.choice.is_some() && others.any(|other| self.runs(other.first))
     }
 
     /// An order that says nothing of stops leaves alone what runs, and copies that look at those beside them alone.
-    fn is_left(&self, needs: &Needs) -> bool {
+    fn is_left(&self, needs: &OrderedPair) -> bool {
         let cluster = self.placing.cluster;
-        let (first, then) = (&cluster.pieces[needs.first.0], &cluster.pieces[needs.then.0]);
+        let (first, then) = (&cluster.pieces[needs.first.unit], &cluster.pieces[needs.then.unit]);
         let now = &self.placing.facts.now;
-        let members = needs.then.1.map_or(then.members.clone(), |member| member..member + 1);
         let stays =
             |member: usize| self.running[member].iter().all(|(node, _)| now[member].iter().any(|(at, _)| at == node));
         let is_beside = first.is_clone && then.is_clone && then.interleave && first.min_instances == 0;
-        !needs.and_back && needs.choice.is_none() && (is_beside || members.into_iter().all(stays))
+        !needs.and_back && needs.choice.is_none() && (is_beside || cluster.members_of(needs.then).all(stays))
     }
 
     fn queue(&mut self, unit: usize) {
@@ -106,9 +106,8 @@ impl Orders<'_, '_> {
         }
     }
 
-    fn take_down(&mut self, (unit, member): (usize, Option<usize>), why: Down) {
-        let members = self.placing.cluster.pieces[unit].members.clone();
-        for member in member.map_or(members, |member| member..member + 1) {
+    fn take_down(&mut self, unit: usize, members: Range<usize>, why: Down) {
+        for member in members {
             if self.down[member].is_none() {
                 self.down[member] = Some(why);
                 self.queue(unit);
@@ -124,16 +123,16 @@ impl Orders<'_, '_> {
     }
 
     /// An interleaved clone that needs another one runs only where that one does.
-    fn keep_beside(&mut self, needs: &Needs) {
+    fn keep_beside(&mut self, needs: &OrderedPair) {
         let pieces = &self.placing.cluster.pieces;
-        let (first, then) = (&pieces[needs.first.0], &pieces[needs.then.0]);
+        let (first, then) = (&pieces[needs.first.unit], &pieces[needs.then.unit]);
         let is_beside = first.is_clone && then.is_clone && then.interleave && needs.and_back;
         if !is_beside || first.min_instances > 0 || !then.managed || needs.choice.is_some() {
             return;
         }
-        let there = self.nodes(needs.first.0, needs.promoted);
+        let there = self.nodes(needs.first.unit, needs.first.promoted);
         // Who waits with its promotion alone may run beside any copy.
-        let copies = self.nodes(needs.first.0, needs.promoted && !needs.then_promoted);
+        let copies = self.nodes(needs.first.unit, needs.first.promoted && !needs.then.promoted);
         let (mut lost, mut changed) = (Vec::new(), false);
         for member in then.members.clone() {
             self.running[member].retain_mut(|(node, promoted)| {
@@ -144,12 +143,12 @@ impl Orders<'_, '_> {
             });
         }
         changed |= !lost.is_empty();
-        let because = Because::Beside(needs.first.0);
+        let because = Because::Beside(needs.first.unit);
         lost.dedup();
         lost.into_iter()
-            .for_each(|node| self.placing.note(needs.then.0, node, -crate::score::arithmetic::INFINITY, because));
+            .for_each(|node| self.placing.note(needs.then.unit, node, -crate::score::arithmetic::INFINITY, because));
         if changed {
-            self.queue(needs.then.0);
+            self.queue(needs.then.unit);
         }
     }
 
@@ -166,13 +165,13 @@ impl Orders<'_, '_> {
         }
         for at in core::mem::take(&mut self.first[unit]) {
             let needs = cluster.needs[at];
-            if self.runs(needs.first, needs.promoted) || self.has_another(&needs) || self.is_left(&needs) {
+            if self.runs(needs.first) || self.has_another(&needs) || self.is_left(&needs) {
                 self.first[unit].push(at);
                 self.keep_beside(&needs);
-            } else if needs.then_promoted {
-                self.demote(needs.then.0);
+            } else if needs.then.promoted {
+                self.demote(needs.then.unit);
             } else {
-                self.take_down(needs.then, Down::After(unit));
+                self.take_down(needs.then.unit, cluster.members_of(needs.then), Down::After(unit));
             }
         }
         if self.is_demoted[unit] {
@@ -195,9 +194,10 @@ impl Orders<'_, '_> {
         let cluster = self.placing.cluster;
         let edges = cluster.items[cluster.pieces[unit].item].ties.leads.iter().map(|at| &cluster.edges[*at]);
         for edge in edges.filter(|edge| edge.weight >= crate::score::arithmetic::INFINITY && applies(edge)) {
+            let follower = &cluster.items[edge.follower];
             match edge.follower_role {
-                Some(Role::Promoted) => self.demote(cluster.place(edge.follower).0),
-                _ => self.take_down(cluster.place(edge.follower), Down::After(unit)),
+                Some(Role::Promoted) => self.demote(follower.unit),
+                _ => self.take_down(follower.unit, follower.members.clone(), Down::After(unit)),
             }
         }
     }

@@ -1,6 +1,6 @@
 //! Real nodes as they are now, and where everything should be: what a daemon places by.
 
-use crate::score::cluster::{Cluster, Needs};
+use crate::score::cluster::Cluster;
 use crate::score::converge::{Arrangement, Position, converge};
 use crate::score::orders;
 use crate::score::place::{Facts, Placing, Running};
@@ -37,29 +37,6 @@ impl Place {
     pub fn running(&self) -> usize {
         self.members.iter().sum::<usize>() + self.promoted.len()
     }
-}
-
-/// One unit that comes before another, both by their place in the model.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Before {
-    /// Who starts first.
-    pub first: usize,
-    /// What is waited for is its promotion.
-    pub first_promoted: bool,
-    /// The position of the awaited member in its group; `None` if the whole unit is awaited.
-    pub first_member: Option<usize>,
-    /// Who starts then.
-    pub then: usize,
-    /// The position of the first member that waits.
-    pub then_member: usize,
-    /// What waits is its promotion.
-    pub then_promoted: bool,
-    /// The second may not run without the first.
-    pub is_strict: bool,
-    /// Stops go the other way round.
-    pub and_back: bool,
-    /// One of those that come first with the same number is enough.
-    pub choice: Option<usize>,
 }
 
 impl<'a> Present<'a> {
@@ -196,31 +173,5 @@ impl<'a> Present<'a> {
     /// Every score with what it comes from, for each unit of the model.
     pub fn why(&self) -> Vec<Why> {
         why::told(&self.cluster, &self.facts)
-    }
-
-    /// Who stops, or is demoted, before whom if both do.
-    pub fn ends(&self) -> impl Iterator<Item = Before> {
-        self.cluster.ends.iter().map(|needs| self.before(needs, false))
-    }
-
-    /// Who starts after whom.
-    pub fn orders(&self) -> impl Iterator<Item = Before> {
-        let strict = self.cluster.needs.iter().map(move |needs| self.before(needs, true));
-        strict.chain(self.cluster.turns.iter().map(move |needs| self.before(needs, false)))
-    }
-
-    fn before(&self, needs: &Needs, is_strict: bool) -> Before {
-        let position = |(unit, member): (usize, Option<usize>)| Some(member? - self.cluster.pieces[unit].members.start);
-        Before {
-            first: needs.first.0,
-            first_promoted: needs.promoted,
-            first_member: position(needs.first),
-            then: needs.then.0,
-            then_member: position(needs.then).unwrap_or(0),
-            then_promoted: needs.then_promoted,
-            is_strict,
-            and_back: needs.and_back,
-            choice: needs.choice,
-        }
     }
 }

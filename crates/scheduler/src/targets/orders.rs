@@ -2,19 +2,21 @@
 
 use super::facts::Groups;
 use super::{ALL, After, Dependent, Target, Targets, has_limits};
-use crate::score::{Before, Present};
 use alloc::vec;
 use alloc::vec::Vec;
+use hearth_model::OrderedPair;
 use hearth_model::graph::{Action, Edge, Strength};
 use hearth_types::{GroupId, Instance, NodeName};
 
 impl Groups<'_> {
     /// Adds all order constraints to the targets.
-    pub(super) fn add_orders(&self, present: &Present<'_>, targets: &mut Targets) {
+    pub(super) fn add_orders(&self, targets: &mut Targets) {
+        let mut pairs = self.model.ordered_pairs();
         // The executor keeps the order within a group.
-        let joins_groups = |it: &Before| (it.first, it.first_promoted) != (it.then, it.then_promoted);
-        present.orders().filter(joins_groups).for_each(|before| self.add_start_order(&before, targets));
-        present.ends().filter(joins_groups).for_each(|end| self.add_stop_order(&end, targets));
+        pairs.retain(|it| (it.first.unit, it.first.promoted) != (it.then.unit, it.then.promoted));
+        pairs.sort_by_key(|it| !it.is_requirement());
+        pairs.iter().filter(|it| it.orders(Action::Start)).for_each(|it| self.add_start_order(it, targets));
+        pairs.iter().filter(|it| it.orders(Action::Stop)).for_each(|it| self.add_stop_order(it, targets));
         link_neighbours(targets);
     }
 
@@ -92,8 +94,8 @@ impl Groups<'_> {
 
     /// Returns the instances that a start waits for because of `clone-min`, preferring those that are running already. If too few
     /// can run, the placement has given the mandatory dependents no node.
-    fn required_instances(&self, before: &Before, instances: &[GroupId], targets: &Targets) -> Vec<GroupId> {
-        let min = self.model.units[before.first].meta(&self.model.defaults).min_instances.unwrap_or(0) as usize;
+    fn required_instances(&self, before: &OrderedPair, instances: &[GroupId], targets: &Targets) -> Vec<GroupId> {
+        let min = self.model.units[before.first.unit].meta(&self.model.defaults).min_instances.unwrap_or(0) as usize;
         if min < 2 || instances.len() < 2 || before.choice.is_some() {
             return Vec::new();
         }
@@ -110,13 +112,14 @@ impl Groups<'_> {
     /// may have put `then` there although that instance cannot run.
     fn required_instance<'g>(
         &self,
-        before: &Before,
+        before: &OrderedPair,
         then: &GroupId,
         node: &NodeName,
         firsts: &'g [GroupId],
     ) -> Option<&'g GroupId> {
-        let unit = &self.model.units[before.first];
-        let edges = self.view.graph.edges(self.record.model.group(then)?.resources.get(before.then_member)?)?;
+        let unit = &self.model.units[before.first.unit];
+        let edges =
+            self.view.graph.edges(self.record.model.group(then)?.resources.get(before.then.member.unwrap_or(0))?)?;
         let is_tied = |edge: &Edge| {
             (edge.action, edge.strength, edge.same_node) == (Action::Start, Strength::Mandatory, true)
                 && unit.members.iter().any(|member| member.id.text == edge.other.resource)
@@ -126,12 +129,12 @@ impl Groups<'_> {
         firsts.iter().find(|first| **first == id)
     }
 
-    fn add_start_order(&self, before: &Before, targets: &mut Targets) {
-        let Before { is_strict, and_back, choice, .. } = *before;
-        let firsts = self.all(&self.model.units[before.first], before.first_promoted);
-        let from = self.first_waiting(before.then_member);
+    fn add_start_order(&self, before: &OrderedPair, targets: &mut Targets) {
+        let (is_strict, and_back, choice) = (before.is_requirement(), before.and_back, before.choice);
+        let firsts = self.all(&self.model.units[before.first.unit], before.first.promoted);
+        let from = self.first_waiting(before.then.member.unwrap_or(0));
         let quorum = self.required_instances(before, &firsts, targets);
-        for then in self.all(&self.model.units[before.then], before.then_promoted) {
+        for then in self.all(&self.model.units[before.then.unit], before.then.promoted) {
             let Some(node) = targets.get(&then).map(|target| target.node.clone()) else { continue };
             // If there is an instance on its own node, that is the one it needs.
             let beside =
@@ -144,9 +147,9 @@ impl Groups<'_> {
                 local.filter(beside).is_some_and(|it| firsts.len() > 1 && self.is_assigned_before(&then, it));
             let serving = if came_first { &firsts[..] } else { awaited };
             let any: Vec<_> =
-                serving.iter().map(|first| (first.clone(), self.needed_members(first, before.first_member))).collect();
+                serving.iter().map(|first| (first.clone(), self.needed_members(first, before.first.member))).collect();
             // A member that has just been disabled also waits for its dependents.
-            let needs = before.first_member.map_or(ALL, |member| member + 1);
+            let needs = before.first.member.map_or(ALL, |member| member + 1);
             for id in if quorum.is_empty() { awaited } else { &firsts }.iter().filter(|_| and_back) {
                 if let Some(first) = targets.get_mut(id) {
                     first.before.push(Dependent {
@@ -160,7 +163,7 @@ impl Groups<'_> {
             }
             let Some(target) = targets.get_mut(&then) else { continue };
             target.after.extend(quorum.iter().map(|instance| After {
-                any: vec![(instance.clone(), self.needed_members(instance, before.first_member))],
+                any: vec![(instance.clone(), self.needed_members(instance, before.first.member))],
                 from,
                 is_strict,
                 propagates: false,
@@ -176,10 +179,10 @@ impl Groups<'_> {
 
     /// Adds an order between two stops. For example, the address of a primary database is added after the promotion, but must
     /// stay until after the demotion, because the replicas use it.
-    fn add_stop_order(&self, end: &Before, targets: &mut Targets) {
-        let firsts = self.all(&self.model.units[end.first], end.first_promoted);
-        let from = self.first_waiting(end.first_member.unwrap_or(0));
-        for then in self.all(&self.model.units[end.then], end.then_promoted) {
+    fn add_stop_order(&self, end: &OrderedPair, targets: &mut Targets) {
+        let firsts = self.all(&self.model.units[end.first.unit], end.first.promoted);
+        let from = self.first_waiting(end.first.member.unwrap_or(0));
+        for then in self.all(&self.model.units[end.then.unit], end.then.promoted) {
             let waits_for_then = |target: &Target| target.before.iter().any(|other| other.group == then);
             let firsts = firsts.iter().filter(|first| !targets.get(*first).is_some_and(waits_for_then));
             let needs = self.needed_members(&then, None);

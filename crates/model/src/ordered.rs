@@ -1,0 +1,93 @@
+//! Expands order constraints into pairs of actions. The scoring engine, the planner and the executor's graph all read this result.
+
+use crate::graph::Action;
+use crate::{Action as Written, Constraint, Kind, Model, Name};
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+/// One side of an [`OrderedPair`]: an action of a whole unit, or of one of its members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OrderEnd {
+    /// The index of the unit in the model.
+    pub unit: usize,
+    /// The position of the member in the unit, or `None` if the constraint names a group or clone.
+    pub member: Option<usize>,
+    /// True if the action is a promotion or demotion.
+    pub promoted: bool,
+    /// A promotion is the start of the promoted role, and a demotion is its stop.
+    pub action: Action,
+}
+
+impl OrderEnd {
+    /// Returns the same end with the opposite action.
+    #[must_use]
+    pub fn inverse(self) -> OrderEnd {
+        OrderEnd { action: if self.action == Action::Start { Action::Stop } else { Action::Start }, ..self }
+    }
+}
+
+/// Two actions that an order constraint puts in sequence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OrderedPair {
+    /// The action that comes first.
+    pub first: OrderEnd,
+    /// The action that waits.
+    pub then: OrderEnd,
+    /// The index of the constraint in the model.
+    pub constraint: usize,
+    /// The kind of the constraint.
+    pub kind: Kind,
+    /// The opposite actions run in the opposite order (`symmetrical`).
+    pub and_back: bool,
+    /// Set for two starts with `require-all=false`: one `first` among the pairs with this number is enough.
+    pub choice: Option<usize>,
+}
+
+impl OrderedPair {
+    /// Returns true if both ends have this action.
+    pub fn orders(&self, action: Action) -> bool {
+        self.first.action == action && self.then.action == action
+    }
+
+    /// Returns true if `then` may not start without `first`, or without one of its alternatives.
+    pub fn is_requirement(&self) -> bool {
+        self.orders(Action::Start) && (self.kind == Kind::Mandatory || self.choice.is_some())
+    }
+}
+
+impl Model {
+    /// Returns the unit of each name, and the position in it if the name is that of a primitive. Fence devices are left out.
+    pub(crate) fn positions(&self) -> BTreeMap<&str, (usize, Option<usize>)> {
+        let mut positions = BTreeMap::new();
+        for (index, unit) in self.units.iter().enumerate().filter(|(_, unit)| !unit.is_fence_device()) {
+            positions.extend(unit.names().map(|name| (name.text.as_str(), (index, None))));
+            let members = unit.members.iter().enumerate();
+            positions.extend(members.map(|(position, member)| (member.id.text.as_str(), (index, Some(position)))));
+        }
+        positions
+    }
+
+    /// Returns the pairs of all order constraints, in the order of the file. A pair that names a fence device or an unknown
+    /// resource is left out.
+    pub fn ordered_pairs(&self) -> Vec<OrderedPair> {
+        let (positions, mut pairs) = (self.positions(), Vec::new());
+        let end = |name: &Name, written: Written| {
+            let (unit, member) = *positions.get(name.text.as_str())?;
+            let action =
+                if matches!(written, Written::Start | Written::Promote) { Action::Start } else { Action::Stop };
+            Some(OrderEnd { unit, member, promoted: matches!(written, Written::Promote | Written::Demote), action })
+        };
+        for (constraint, written) in self.constraints.iter().enumerate() {
+            let Constraint::Order(order) = written else { continue };
+            order.pairs(|named| {
+                let ends = end(named.first, named.action).zip(end(named.then, named.then_action));
+                pairs.extend(ends.map(|(first, then)| {
+                    let is_choice = named.is_choice && first.action == Action::Start && then.action == Action::Start;
+                    let choice = is_choice.then_some(constraint);
+                    OrderedPair { first, then, constraint, kind: order.kind, and_back: order.and_back, choice }
+                }));
+            });
+        }
+        pairs
+    }
+}
