@@ -34,7 +34,7 @@ impl Record {
         let is_observed = |id: &ResourceId| {
             self.spec(id).is_some_and(|spec| {
                 (spec.is_promoted_role() && self.wire_version >= MARKS_ROLES_FROM)
-                    || agreed.graph().edges(spec).is_some_and(|it| it.is_observed)
+                    || agreed.model().graph.edges(spec).is_some_and(|it| it.is_observed)
             })
         };
         let observed = self.may_be_active.keys().filter(|(id, _)| is_observed(id));

@@ -1,10 +1,12 @@
 //! The graph as the cluster state stores it.
 
+use alloc::string::String;
 use alloc::sync::Arc;
 use core::fmt;
-use hearth_model::Rules;
-use hearth_model::graph::{Graph, NodeChecks};
-use hearth_types::FailureSettings;
+use hearth_crm::Level;
+use hearth_model::graph::NodeChecks;
+use hearth_model::{CompiledModel, Rules};
+use hearth_types::{FailurePolicy, FailureSettings};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The stored form of a graph. It is text in crm syntax, because that is compact and stays readable in every release.
@@ -31,34 +33,48 @@ impl Source {
     pub fn is_empty(&self) -> bool {
         self.text.is_empty() && self.checks.is_empty() && self.failback_delay.is_none()
     }
+
+    /// Returns the model of these rules, with the node checks and the failback delay of this source.
+    pub fn compile(&self, rules: Rules, failing: FailurePolicy) -> CompiledModel {
+        let model = CompiledModel::new(rules, failing);
+        let graph = model.graph.with_checks(self.checks.clone()).with_failback_delay(self.failback_delay);
+        CompiledModel { graph, ..model }
+    }
 }
 
-/// A [`Source`] with what it compiles to. Clones share it.
+/// A [`Source`] with the model that it encodes. Clones share it.
 #[derive(Clone)]
-pub struct AgreedGraph(Arc<(Source, Rules, Graph)>);
+pub struct AgreedGraph(Arc<Decoded>);
+
+struct Decoded {
+    source: Source,
+    model: CompiledModel,
+    error: Option<String>,
+}
 
 impl AgreedGraph {
-    /// Compiles a source. Definitions that cannot be read are left out.
+    /// Decodes a source. Definitions that cannot be read are left out; see [`AgreedGraph::error`].
     pub fn compile(source: Source) -> AgreedGraph {
-        let rules = Rules::new(hearth_crm::read(&source.text).0, source.digest);
-        let graph =
-            Graph::compile(rules.model()).with_checks(source.checks.clone()).with_failback_delay(source.failback_delay);
-        AgreedGraph(Arc::new((source, rules, graph)))
+        let (parsed, complaints) = hearth_crm::read(&source.text);
+        let error = complaints.into_iter().find(|it| it.level > Level::Warning).map(|it| it.title);
+        let failing = FailurePolicy::default().with_configured(&source.failing);
+        let model = source.compile(Rules::new(parsed, source.digest), failing);
+        AgreedGraph(Arc::new(Decoded { source, model, error }))
     }
 
     /// Returns the stored form.
     pub fn source(&self) -> &Source {
-        &self.0.0
+        &self.0.source
     }
 
-    /// Returns the placement constraints.
-    pub fn rules(&self) -> &Rules {
-        &self.0.1
+    /// Returns the model. Its failure policy lacks the lines of ha.cf, which each node takes from its own file.
+    pub fn model(&self) -> &CompiledModel {
+        &self.0.model
     }
 
-    /// Returns the order edges, management modes and operations.
-    pub fn graph(&self) -> &Graph {
-        &self.0.2
+    /// Returns the first error in the outline, which a newer release may have written.
+    pub fn error(&self) -> Option<&str> {
+        self.0.error.as_deref()
     }
 }
 

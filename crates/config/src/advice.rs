@@ -19,7 +19,7 @@ pub fn advice(sources: &Sources, config: &Config) -> Vec<Complaint> {
     } else if config.cluster.nodes.len() > 1 {
         unfenced(sources, config, &mut report);
         // `auto_failback` does not apply to resources.crm.
-        if config.resources.groups.iter().any(|group| !config.rules.names(group.unit())) {
+        if config.resources.groups.iter().any(|group| !config.model.rules.names(group.unit())) {
             failback(sources, &mut report);
         }
     }

@@ -176,7 +176,7 @@ const SELF_FENCE_MIN: Duration = Duration::from_secs(10);
 pub fn self_fence_budget(config: &Config) -> Option<Duration> {
     let written = config.cluster.self_fence.as_ref()?.within;
     Some(written.unwrap_or_else(|| {
-        let longest = config.graph.longest_stop(&config.resources);
+        let longest = config.model.graph.longest_stop(&config.resources);
         if longest.is_zero() { SELF_FENCE_MIN } else { longest + STOP_AFTERMATH }
     }))
 }

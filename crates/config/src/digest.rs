@@ -83,7 +83,7 @@ pub fn digest(config: &Config) -> (u64, u64) {
             level.iter().for_each(|position| hash.number(*position as u64));
         }
     }
-    (hash.0, resources(&config.resources, &config.rules, &config.graph, &config.addressing))
+    (hash.0, resources(&config.resources, &config.model.rules, &config.model.graph, &config.addressing))
 }
 
 /// Adds nothing for files without these words, so that they mean the same to an older daemon.

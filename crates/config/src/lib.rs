@@ -65,8 +65,8 @@ pub use source::*;
 pub use transition::{Bridge, bridge};
 pub use value::*;
 
-pub use hearth_model::Rules;
 pub use hearth_model::graph::Graph;
+pub use hearth_model::{CompiledModel, Rules};
 use hearth_types::ResourceModel;
 use report::Report;
 
@@ -114,8 +114,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     let failing = failing::policy(&file.failing, (&groups, &names), from_crm, has_device, text, &mut main);
     let mut source = crm.map(|text| crm::graph_source(text, &rules, &failing, has_device)).unwrap_or_default();
     (source.checks, source.failback_delay) = (checks, file.failback_delay);
-    let graph =
-        Graph::compile(rules.model()).with_checks(source.checks.clone()).with_failback_delay(file.failback_delay);
+    let model = source.compile(rules, failing);
     if file.cluster.wire_version < 6 && (!source.checks.is_empty() || file.failback_delay.is_some()) {
         let title = "needs::, prefers:: and a delay of auto_failback need protocol version 6";
         main.push(report::error("old-wire-version", None, title).help("upgrade all nodes, and remove `wire_version`"));
@@ -128,7 +127,7 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
         let title = "the `hearth-` meta attributes of resources.crm need protocol version 7";
         main.push(report::error("old-wire-version", None, title).help("upgrade all nodes, and remove `wire_version`"));
     }
-    let report = if rules.is_empty() { &mut resources } else { &mut devices };
+    let report = if model.rules.is_empty() { &mut resources } else { &mut devices };
     size::check(&groups, crm, &mut source, &file.cluster.nodes, report);
     if sources.ha_cf.is_some() {
         pings::check(&mut file, &groups, environment, &mut main);
@@ -146,6 +145,6 @@ pub fn parse(sources: &Sources, environment: &dyn Environment) -> Parsed {
     let failed = complaints.iter().any(|complaint| complaint.level == Level::Error);
     let resources = ResourceModel { groups, auto_failback: file.auto_failback, witnesses };
     let cluster = file.cluster;
-    let config = Config { cluster, resources, rules, graph, source, failing, mounts, names, hooks, addressing, keys };
+    let config = Config { cluster, resources, model, source, mounts, names, hooks, addressing, keys };
     Parsed { config: (!failed).then_some(config), complaints }
 }

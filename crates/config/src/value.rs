@@ -1,6 +1,7 @@
 //! The typed value of the three files.
 
 mod devices;
+mod recorded;
 
 use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
@@ -8,45 +9,33 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use core::time::Duration;
-use hearth_model::Rules;
-use hearth_types::{FailurePolicy, NodeName, ResourceModel};
+use hearth_model::CompiledModel;
+use hearth_types::{NodeName, ResourceModel};
 use serde::{Deserialize, Serialize};
 
 pub use devices::{ActionTimeouts, FenceDevice, FenceKind, FenceSettings, Fencing};
 
 /// Everything that the files say, checked.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(from = "recorded::RecordedConfig", into = "recorded::RecordedConfig")]
 pub struct Config {
     /// ha.cf.
     pub cluster: ClusterConfig,
     /// What is to run: haresources, then resources.crm.
     pub resources: ResourceModel,
-    /// What resources.crm wishes for the places of what it names.
-    #[serde(default, skip_serializing_if = "Rules::is_empty")]
-    pub rules: Rules,
-    /// The order edges, management modes and operations of resources.crm.
-    #[serde(default, skip_serializing_if = "hearth_model::graph::Graph::is_default")]
-    pub graph: hearth_model::graph::Graph,
-    /// The form in which the cluster state stores `rules`, `graph` and the failure settings of resources.crm.
-    #[serde(default, skip_serializing_if = "hearth_codec::Source::is_empty")]
+    /// The constraints, orders, node checks and failure policy of these resources.
+    pub model: CompiledModel,
+    /// The form in which the cluster state stores `model`. It is empty if it would not fit there.
     pub source: hearth_codec::Source,
-    /// What follows when something fails while it runs.
-    #[serde(default, skip_serializing_if = "FailurePolicy::is_empty")]
-    pub failing: FailurePolicy,
     /// The policies of native mounts that differ from the default, by mount point as configured.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub mounts: BTreeMap<String, hearth_types::MountPolicy>,
     /// The aliases that `name::` gives to groups of haresources. They are local, and no part of the digest.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub names: BTreeMap<hearth_types::GroupId, String>,
     /// The programs of `notify::`. They are local, and no part of the digest.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub hooks: BTreeMap<hearth_types::GroupId, Vec<Hook>>,
     /// How clients reach the virtual IPs, and how they learn of a move.
-    #[serde(default, skip_serializing_if = "crate::Addressing::is_default")]
     pub addressing: crate::Addressing,
     /// authkeys. Never serialised: whatever is written down of a node is read by others than those who may sign.
-    #[serde(skip)]
     pub keys: Keys,
 }
 
@@ -66,7 +55,7 @@ impl Config {
     pub fn words(&self) -> impl Iterator<Item = Cow<'_, str>> {
         let resources = self.resources.resources().map(|(_, resource)| resource.id.as_str());
         let anycast = self.addressing.anycast.iter().flat_map(|line| &line.checks);
-        let checks = self.graph.checks().values().flatten().chain(anycast).map(|check| check.attribute.as_str());
+        let checks = self.model.graph.checks().values().flatten().chain(anycast).map(|check| check.attribute.as_str());
         let providers = self.addressing.providers.values().map(|provider| provider.word.as_str());
         let hooks = self.hooks.values().flatten().map(|hook| Cow::Owned(hook.word()));
         resources.chain(checks).chain(providers).map(Cow::Borrowed).chain(hooks)

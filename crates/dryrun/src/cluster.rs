@@ -57,10 +57,9 @@ pub(crate) struct Cluster<'a> {
 impl<'a> Cluster<'a> {
     /// Creates an executor for each live member and lets it probe, which is how a restarted daemon adopts what is running.
     pub(crate) fn new(state: &State, can_reload: CanReload<'a>) -> Cluster<'a> {
-        let (rules, graph) = (state.rules.clone(), Graph::compile(state.rules.model()));
         let mut cluster = Cluster {
             record: state.record.clone(),
-            alive: Alive { rules, graph, failing: state.failing.clone(), ..state.alive.clone() },
+            alive: state.alive.clone(),
             scores: BTreeMap::new(),
             default_score: Some(ASSUMED_SCORE),
             course: Course::default(),
@@ -111,7 +110,7 @@ impl<'a> Cluster<'a> {
     /// Lets the monitor of a resource exit with `code`, and advances the time until that monitor is due.
     pub(crate) fn fail(&mut self, spec: &ResourceSpec, on: &NodeName, code: i32) {
         self.nodes.iter_mut().filter(|node| node.name == *on).for_each(|node| node.agents.fail(spec, code));
-        let operations = self.alive.graph.operations(spec);
+        let operations = self.alive.model.graph.operations(spec);
         let delays = operations.iter().flat_map(|it| it.explicit_monitors()).map(|monitor| monitor.start_delay);
         let interval = operations.map_or(spec.monitor, |operations| operations.applied_to(spec).monitor);
         self.now = self.now + interval.unwrap_or_default() + delays.max().unwrap_or_default();
@@ -172,13 +171,13 @@ impl<'a> Cluster<'a> {
                 && !graph.is_node_in_maintenance(node, self.record.attribute(node, MAINTENANCE_ATTRIBUTE))
         };
         self.trace.resumes_management |= self.record.may_be_active.keys().any(|(id, node)| {
-            let resumes = |spec| !is_managed(&self.alive.graph, spec, node) && is_managed(&config.graph, spec, node);
+            let resumes =
+                |spec| !is_managed(&self.alive.model.graph, spec, node) && is_managed(&config.model.graph, spec, node);
             self.record.spec(id).is_some_and(resumes)
         });
         let (model, nodes) = (config.resources.clone(), config.cluster.nodes.clone());
         self.apply(&Entry::Configure { model, digest: hearth_config::digest(config).1, nodes })?;
-        (self.alive.rules, self.alive.failing) = (config.rules.clone(), config.failing.clone());
-        self.alive.graph = config.graph.clone();
+        self.alive.model = config.model.clone();
         self.assume_checks_pass();
         self.broadcast_configuration();
         Ok(())
@@ -186,7 +185,7 @@ impl<'a> Cluster<'a> {
 
     /// Reports a success for each node check that has no result yet.
     fn assume_checks_pass(&mut self) {
-        let graph = self.alive.graph.clone();
+        let graph = self.alive.model.graph.clone();
         for node in self.record.node_order.clone() {
             let checks = graph.checks().values().flatten().map(|check| check.attribute.clone());
             let new: BTreeSet<String> = checks.filter(|name| self.record.attribute(&node, name).is_none()).collect();
@@ -198,8 +197,8 @@ impl<'a> Cluster<'a> {
     }
 
     fn broadcast_configuration(&mut self) {
-        self.broadcast(&ExecutorInput::Failing(self.alive.failing.clone()));
-        self.broadcast(&ExecutorInput::Graph { graph: self.alive.graph.clone(), digest: self.record.digest });
+        self.broadcast(&ExecutorInput::Failing(self.alive.model.failing.clone()));
+        self.broadcast(&ExecutorInput::Graph { graph: self.alive.model.graph.clone(), digest: self.record.digest });
         self.broadcast(&ExecutorInput::RecordChanged(&self.record.clone()));
     }
 
@@ -248,7 +247,7 @@ impl<'a> Cluster<'a> {
     /// Fences each node on which an operation with `on-fail=fence` has failed.
     fn fence_after_failures(&mut self) {
         let is_fatal = |(id, node, action): &&(ResourceId, NodeName, OpAction)| {
-            self.alive.failing.response(id, *action) == OnFail::Fence && self.record.is_admitted(node)
+            self.alive.model.failing.response(id, *action) == OnFail::Fence && self.record.is_admitted(node)
         };
         let nodes: BTreeSet<NodeName> = self.record.failures.keys().filter(is_fatal).map(|key| key.1.clone()).collect();
         nodes.iter().for_each(|node| self.lose(node));

@@ -20,7 +20,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 use hearth_cib::{Entry, Record, Rejection};
 use hearth_config::Config;
-use hearth_model::Rules;
+use hearth_model::{CompiledModel, Rules};
 use hearth_scheduler::Alive;
 use hearth_types::{
     EpochName, FailurePolicy, Incarnation, NEWEST_WIRE_VERSION, NodeIdentity, NodeName, OpAction, OpRequest,
@@ -33,15 +33,27 @@ pub use simulation::{Instance, Placement, Simulation, Step, Unknown};
 
 /// The state from which a dry run begins. A daemon sends it as JSON in reply to the control request `state`.
 #[derive(Clone, Debug, Deserialize)]
+#[serde(from = "StateReply")]
 pub struct State {
     /// The cluster state.
     pub record: Record,
-    /// The live nodes. Its fields `rules`, `graph` and `failing` are ignored, because they are not serialised.
+    /// The live nodes, and the model in force.
     pub alive: Alive,
-    /// The constraints in force.
-    pub rules: Rules,
-    /// The failure policy in force.
-    pub failing: FailurePolicy,
+}
+
+/// The JSON form of [`State`], in which `alive` has no model.
+#[derive(Deserialize)]
+struct StateReply {
+    record: Record,
+    alive: Alive,
+    rules: Rules,
+    failing: FailurePolicy,
+}
+
+impl From<StateReply> for State {
+    fn from(StateReply { record, alive, rules, failing }: StateReply) -> State {
+        State { record, alive: Alive { model: CompiledModel::new(rules, failing), ..alive } }
+    }
 }
 
 impl State {
@@ -62,7 +74,7 @@ impl State {
             let _ = record.apply(record.applied.next(), &entry);
         }
         let alive = Alive { alive: nodes.iter().cloned().collect(), ..Alive::default() };
-        State { record, alive, rules: Rules::default(), failing: FailurePolicy::default() }
+        State { record, alive }
     }
 }
 

@@ -91,7 +91,8 @@ impl Simulation {
         if !is_run {
             groups.clear();
         }
-        let mut state = State { failing: failure_policy(&rules, &groups), rules, ..State::empty(&names) };
+        let (mut state, failing) = (State::empty(&names), failure_policy(&rules, &groups));
+        state.alive.model = hearth_model::CompiledModel::new(rules, failing);
         let configure =
             Entry::Configure { model: ResourceModel { groups, ..Default::default() }, digest: 0, nodes: names };
         let is_run = state.record.apply(state.record.applied.next(), &configure).is_ok() && is_run;
@@ -118,7 +119,7 @@ impl Simulation {
         if attributes.is_empty() {
             return;
         }
-        let rules = self.cluster.alive.rules.clone();
+        let rules = self.cluster.alive.model.rules.clone();
         for name in self.cluster.record.node_order.clone() {
             let lines = rules.model().nodes.iter().filter(|node| NodeName::new(&node.name.text) == name);
             let is_written =
@@ -224,7 +225,7 @@ impl Simulation {
     /// Returns where everything is running. A fence device is listed on the node for which it is counted.
     pub fn placement(&self) -> Placement {
         let Cluster { record, alive, .. } = &self.cluster;
-        let model = alive.rules.scored_model();
+        let model = alive.model.rules.scored_model();
         let mut placement: Placement = BTreeMap::new();
         let mut roles = BTreeMap::new();
         for (unit, place) in model.units.iter().zip(places(record, alive)) {
@@ -241,7 +242,8 @@ impl Simulation {
         }
         for (id, node) in record.may_be_active.keys() {
             let Some(spec) = record.spec(id) else { continue };
-            let policy = (record.failure_count(id, node, OpAction::Monitor) > 0).then(|| alive.failing.on_fail(id));
+            let policy =
+                (record.failure_count(id, node, OpAction::Monitor) > 0).then(|| alive.model.failing.on_fail(id));
             let counts = self.cluster.is_running(spec, node) || matches!(policy, Some(OnFail::Block | OnFail::Ignore));
             let known = placement.get_mut(spec.primitive()).zip(roles.get(spec.primitive()));
             let Some((nodes, role)) = known.filter(|_| counts) else { continue };

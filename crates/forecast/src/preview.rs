@@ -33,13 +33,12 @@ impl<'a> Preview<'a> {
         record.wire_version = NEWEST_WIRE_VERSION;
         try_apply(&mut record, &Entry::Configure { model: config.resources.clone(), digest: 0, nodes: nodes.clone() });
 
-        let checks = config.graph.checks().values().flatten().map(|check| check.attribute.clone());
+        let checks = config.model.graph.checks().values().flatten().map(|check| check.attribute.clone());
         attributes.extend(checks.chain([FAILBACK_ATTRIBUTE.into()]).map(|name| (name, NodeCheck::value(Ok(())))));
         let roles = config.resources.resources().filter(|(_, spec)| spec.is_promoted_role());
         attributes.extend(roles.map(|(_, spec)| (format!("master-{}", spec.primitive()), "1".into())));
 
-        let (rules, graph, failing) = (config.rules.clone(), config.graph.clone(), config.failing.clone());
-        Preview { config, record, view: Alive { rules, graph, failing, ..Alive::default() }, attributes }
+        Preview { config, record, view: Alive { model: config.model.clone(), ..Alive::default() }, attributes }
     }
 
     /// Lets nodes join. Nothing moves before [`Preview::settled`].

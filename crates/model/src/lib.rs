@@ -7,6 +7,7 @@
 extern crate alloc;
 
 mod compare;
+mod compiled;
 mod date;
 mod evaluate;
 pub mod graph;
@@ -19,6 +20,7 @@ mod rules;
 mod score;
 
 pub use compare::Numbers;
+pub use compiled::CompiledModel;
 pub use date::{Defaults, Field, Moment, When, parse_date_test};
 pub use evaluate::{boolean, built_in_attribute, is_true};
 pub use health::{HealthStrategy, NodeHealth};

@@ -75,7 +75,7 @@ impl Fresh {
         let (config, notes) = evaluated(&sources, read).map_err(of_a_reload)?;
         // `hearth configure` checks its own changes, and a node must accept the file that its cluster has agreed on.
         let is_unchecked = matches!(edit, None | Some(Edit::Check(_)));
-        if is_unchecked && config.rules.digest() != old.rules.digest() && !blockers.is_empty() {
+        if is_unchecked && config.model.rules.digest() != old.model.rules.digest() && !blockers.is_empty() {
             return Err(DaemonError::Configuration(files::render(&sources, &blockers, false)));
         }
         check.warnings = notes.split("\n\n").map(str::to_owned).collect();
@@ -122,7 +122,7 @@ impl Fresh {
         };
         let anycast = running.config.addressing.anycast.clone();
         let (keys, folders, graph) =
-            (running.config.keys.clone(), running.folders.clone(), running.config.graph.clone());
+            (running.config.keys.clone(), running.folders.clone(), running.config.model.graph.clone());
         let (done, opened) = tokio::sync::oneshot::channel();
         // A thread of its own: one that hangs on a dead disk for good keeps nobody else waiting.
         let read = move || {
@@ -181,7 +181,7 @@ pub async fn try_new_checks(
 ) -> BTreeMap<String, String> {
     let is_new =
         |group, name: &str| old.checks().get(group).is_none_or(|all| all.iter().all(|it| it.attribute != name));
-    let checks = new.graph.checks().iter().flat_map(|(group, all)| all.iter().map(move |check| (group, check)));
+    let checks = new.model.graph.checks().iter().flat_map(|(group, all)| all.iter().map(move |check| (group, check)));
     let checks = checks.filter(|(group, check)| check.is_required && is_new(*group, &check.attribute));
     let anycast = new.addressing.anycast.iter().flat_map(|line| {
         let known = old_anycast.iter().filter(|old| old.addresses == line.addresses).flat_map(|old| &old.checks);

@@ -43,7 +43,7 @@ fn cluster(resources: usize, nodes: usize) -> Story {
     story.tell("reload");
     let nodes = names.iter().map(|name| NodeName::from(name.as_str())).collect();
     story.decide(Entry::Configure { model: ResourceModel { groups, ..Default::default() }, digest: 2, nodes });
-    story.view.rules = Rules::new(model, 1);
+    story.view.model.rules = Rules::new(model, 1);
     story.tell(&format!("join {}", names.join(" ")));
     story
 }

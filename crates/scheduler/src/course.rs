@@ -73,7 +73,7 @@ impl Course {
 
     /// Whether [`Course::follow`] would place everything anew; [`Course::placer`] can do that elsewhere.
     pub fn would_place(&self, record: &Record, view: &Alive) -> bool {
-        !view.rules.is_empty() && self.concerned(record, view).is_none_or(|groups| !self.stands(record, &groups))
+        !view.model.rules.is_empty() && self.concerned(record, view).is_none_or(|groups| !self.stands(record, &groups))
     }
 
     /// The groups of which the record says something else than the one before; none: all of them.
@@ -91,11 +91,11 @@ impl Course {
             return None;
         }
         let mut groups = record.concerned_since(by)?;
-        if !view.graph.checks().is_empty() && record.attributes != by.attributes {
-            groups.extend(view.graph.checks().keys().cloned());
+        if !view.model.graph.checks().is_empty() && record.attributes != by.attributes {
+            groups.extend(view.model.graph.checks().keys().cloned());
         }
         // With such a failure everything leaves a node.
-        (groups.is_empty() || !view.failing.has(OnFail::Standby)).then_some(groups)
+        (groups.is_empty() || !view.model.failing.has(OnFail::Standby)).then_some(groups)
     }
 
     fn follow_by(
@@ -105,16 +105,17 @@ impl Course {
         place: impl FnOnce(&Course) -> Wished,
     ) -> Option<BTreeSet<GroupId>> {
         let concerned = self.concerned(record, view);
-        let stands = !view.rules.is_empty() && concerned.as_ref().is_some_and(|groups| self.stands(record, groups));
+        let stands =
+            !view.model.rules.is_empty() && concerned.as_ref().is_some_and(|groups| self.stands(record, groups));
         let wished = (!stands).then(|| place(self));
         self.by = Some((record.clone(), view.clone()));
         let renewed = wished.map(|wished| self.renew(wished));
         let Some(mut concerned) = concerned else {
-            let groups = record.model.groups.iter().filter(|group| is_sequenced(&view.graph, group));
+            let groups = record.model.groups.iter().filter(|group| is_sequenced(&view.model.graph, group));
             self.sequenced = groups.map(|group| group.id.clone()).collect();
             return None;
         };
-        if view.rules.is_empty() {
+        if view.model.rules.is_empty() {
             return Some(concerned);
         }
         let changed = renewed.unwrap_or_else(|| see_again(record, view, Arc::make_mut(&mut self.targets), &concerned));

@@ -84,8 +84,8 @@ pub(crate) fn may_differ<'n>(record: &Record, view: &Alive, mut nodes: impl Iter
         || !record.placements.is_empty()
         || !view.quarantined.is_empty()
         || !view.blocked_ports.is_empty()
-        || !view.graph.checks().is_empty()
-        || view.graph.failback_delay().is_some()
+        || !view.model.graph.checks().is_empty()
+        || view.model.graph.failback_delay().is_some()
 }
 
 fn pings(record: &Record, node: &NodeName) -> u16 {
@@ -158,7 +158,7 @@ impl<'a> Eligibility<'a> {
     }
 
     fn is_failback_delayed(&self, node: &NodeName) -> bool {
-        self.view.graph.failback_delay().is_some()
+        self.view.model.graph.failback_delay().is_some()
             && NodeCheck::result(self.record.attribute(node, FAILBACK_ATTRIBUTE)) != Some(true)
     }
 }

@@ -32,8 +32,8 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_cib::{Entry, Record};
-use hearth_model::Rules;
-use hearth_types::{FailurePolicy, GroupId, GroupSpec, NodeName, ResourceId};
+use hearth_model::CompiledModel;
+use hearth_types::{GroupId, GroupSpec, NodeName, ResourceId};
 use serde::{Deserialize, Serialize};
 
 pub use course::{Course, Wished};
@@ -63,15 +63,9 @@ pub struct Alive {
     /// Groups, each with a node that it prefers to its owner but whose service interface passes no heartbeats (R-MEM-7).
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub blocked_ports: BTreeSet<(GroupId, NodeName)>,
-    /// What resources.crm wishes for the groups that it names, by the files of whoever plans.
+    /// The constraints, orders and failure policy in force.
     #[serde(skip)]
-    pub rules: Rules,
-    /// The management modes, by the same files.
-    #[serde(skip)]
-    pub graph: hearth_model::graph::Graph,
-    /// What follows when something fails while it runs, by the same files.
-    #[serde(skip)]
-    pub failing: FailurePolicy,
+    pub model: CompiledModel,
 }
 
 /// Which kind of fact led to an action.

@@ -14,10 +14,10 @@ pub(crate) fn management(record: &Record, view: &Alive, group: &GroupSpec) -> Ma
     let is_blocked =
         |member: &ResourceSpec| record.overrides.duplicates_of(&member.id, MultipleActive::Block).is_some();
     let blocked = group.resources.iter().any(is_blocked).then_some(Management::Unmanaged);
-    group.resources.iter().map(|member| view.graph.management(member)).chain(blocked).max().unwrap_or_default()
+    group.resources.iter().map(|member| view.model.graph.management(member)).chain(blocked).max().unwrap_or_default()
 }
 
 /// Returns true if a node has the attribute `maintenance`, in resources.crm or in the cluster state.
 pub(crate) fn is_in_maintenance(record: &Record, view: &Alive, node: &NodeName) -> bool {
-    view.graph.is_node_in_maintenance(node, record.attribute(node, MAINTENANCE_ATTRIBUTE))
+    view.model.graph.is_node_in_maintenance(node, record.attribute(node, MAINTENANCE_ATTRIBUTE))
 }

@@ -66,7 +66,7 @@ impl Target {
         // An unmanaged group keeps its target when its node shuts down, but it stops all the same.
         self.up = here.filter(|(_, node)| !view.leaving.contains(*node)).map_or(0, |(group, node)| {
             let runs = |member: &&ResourceSpec| match record.states.get(&(member.id.clone(), node.clone())) {
-                Some(ResourceState::Failed) => view.failing.on_fail(&member.id) == OnFail::Ignore,
+                Some(ResourceState::Failed) => view.model.failing.on_fail(&member.id) == OnFail::Ignore,
                 state => state == Some(&ResourceState::Started),
             };
             record.included_members(group).iter().take(self.members).take_while(runs).count()
@@ -134,7 +134,7 @@ pub(crate) type Targets = BTreeMap<GroupId, Target>;
 /// Returns the targets of the groups that resources.crm names, and the transition to them. `earlier` is that of the previous plan.
 pub(crate) fn targets(record: &Record, view: &Alive, earlier: Option<&Transition>) -> (Targets, Option<Transition>) {
     let mut targets = Targets::new();
-    if view.rules.is_empty() {
+    if view.model.rules.is_empty() {
         return (targets, None);
     }
     let all = Groups::new(record, view);

@@ -136,7 +136,7 @@ pub(crate) fn check_results<'a>(
 ) -> impl Iterator<Item = (&'a str, Option<bool>)> + Clone + use<'a> {
     // An older protocol version carries no results, so a plan would wait for ever. The assigned node still obeys its own checks.
     let has_results = record.wire_version >= ATTRIBUTES_FROM;
-    let checks = view.graph.checks().get(&group.id).filter(|_| has_results).into_iter().flatten();
+    let checks = view.model.graph.checks().get(&group.id).filter(|_| has_results).into_iter().flatten();
     let names = checks.filter(move |check| check.is_required == is_required).map(|check| check.attribute.as_str());
     names.map(move |name| (name, NodeCheck::result(record.attribute(node, name))))
 }
@@ -201,7 +201,8 @@ fn of_group(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -
     }
     // A move would end the failure before the node is fenced for it.
     let awaits_fence = |it: &&ResourceSpec| {
-        record.failure_count(&it.id, name, OpAction::Start) > 0 && record.has_fatal_failure(&view.failing, &it.id, name)
+        record.failure_count(&it.id, name, OpAction::Start) > 0
+            && record.has_fatal_failure(&view.model.failing, &it.id, name)
     };
     if let Some(member) = group.resources.iter().find(awaits_fence) {
         return wait(format!("could not start {}, and will be fenced for that (on_fail fence)", member.id));
@@ -214,7 +215,8 @@ fn of_group(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -
         let of = move |member: &ResourceSpec| (member.id.clone(), name.clone(), action);
         members.iter().filter_map(move |member| Some((member, record.failures.get(&of(member))?)))
     };
-    let bans = |(member, _): &(&ResourceSpec, &Failure)| record.is_banned_by_start(&view.failing, &member.id, name);
+    let bans =
+        |(member, _): &(&ResourceSpec, &Failure)| record.is_banned_by_start(&view.model.failing, &member.id, name);
     if let Some((member, failure)) = failed(OpAction::Start).find(bans) {
         return leave(Cause::StartFailed, format!("could not start {}{}", member.id, said(&failure.message)));
     }
@@ -229,7 +231,7 @@ fn of_group(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -
     // From here on it could run there, and only another node is better.
     let is_hard = |(member, failure): &(&ResourceSpec, &Failure)| {
         member.failure_scope(failure.code) != FailureScope::Instance
-            && view.failing.on_fail(&member.id) != OnFail::Ignore
+            && view.model.failing.on_fail(&member.id) != OnFail::Ignore
     };
     if let Some((member, failure)) = failed(OpAction::Monitor).find(is_hard) {
         let text = format!("reported a failure of {} that a restart cannot fix{}", member.id, said(&failure.message));
@@ -248,7 +250,7 @@ fn of_group(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -
 
 /// How many failures on a node make another one better; none: no number does.
 fn failures_allowed(view: &Alive, group: &GroupSpec, member: &ResourceSpec) -> Option<u32> {
-    let written = view.failing.of(&member.id);
+    let written = view.model.failing.of(&member.id);
     let counts = written.on_fail != Some(OnFail::Ignore);
     let usual = if restarts_nothing(group, member) { 1 } else { MONITOR_FAILURES };
     Some(written.threshold.unwrap_or(usual)).filter(|allowed| counts && *allowed > 0)
@@ -262,10 +264,10 @@ fn restarts_nothing(group: &GroupSpec, member: &ResourceSpec) -> bool {
 
 /// Failures on a node after which people want to look first (`on_fail block`, `on_fail stop`): the group stays there.
 fn waits_for_people(record: &Record, view: &Alive, group: &GroupSpec, name: &NodeName) -> Option<String> {
-    if view.failing.is_empty() || record.failures.is_empty() {
+    if view.model.failing.is_empty() || record.failures.is_empty() {
         return None;
     }
-    let holding = |member: &ResourceSpec| record.holding_failure(&view.failing, &member.id, name);
+    let holding = |member: &ResourceSpec| record.holding_failure(&view.model.failing, &member.id, name);
     let (id, (action, on_fail, failure)) = group.resources.iter().find_map(|it| Some((&it.id, holding(it)?)))?;
     let fault = if action == OpAction::Start { "could not start" } else { "reported a failure of" };
     let so = if on_fail == OnFail::Stop { "stays stopped" } else { "is left untouched" };
@@ -279,7 +281,7 @@ fn stopped_by_demotion(record: &Record, view: &Alive, group: &GroupSpec, name: &
     }
     let ((id, ..), failure) = record.failures.iter().find(|((id, node, action), _)| {
         (node, *action) == (name, OpAction::Stop)
-            && view.failing.response(id, OpAction::Stop) == OnFail::Stop
+            && view.model.failing.response(id, OpAction::Stop) == OnFail::Stop
             && group
                 .resources
                 .iter()
@@ -290,12 +292,12 @@ fn stopped_by_demotion(record: &Record, view: &Alive, group: &GroupSpec, name: &
 
 /// A failure there for which everything is to leave the node.
 fn on_standby(record: &Record, view: &Alive, name: &NodeName) -> Option<String> {
-    if !view.failing.has(OnFail::Standby) {
+    if !view.model.failing.has(OnFail::Standby) {
         return None;
     }
     let mut there = record.failures.iter().filter(|((_, node, _), _)| node == name);
     let ((id, ..), failure) =
-        there.find(|((id, _, action), _)| view.failing.response(id, *action) == OnFail::Standby)?;
+        there.find(|((id, _, action), _)| view.model.failing.response(id, *action) == OnFail::Standby)?;
     Some(format!(
         "reported a failure of {id}{} and is in standby (on_fail standby) until `hearth clear {id}`",
         said(&failure.message)

@@ -1,8 +1,8 @@
 //! What a cluster is made of, and the files of its nodes.
 
 use hearth_config::{
-    AlertScript, Alerts, ClusterConfig, Config, FenceDevice, FenceKind, Fencing, Keys, Logging, Medium, Permits,
-    PingTarget, SelfFence, Timing, WatchdogDevice,
+    AlertScript, Alerts, ClusterConfig, CompiledModel, Config, FenceDevice, FenceKind, Fencing, Keys, Logging, Medium,
+    Permits, PingTarget, SelfFence, Timing, WatchdogDevice,
 };
 use hearth_types::{
     AddressSpec, AgentClass, AutoFailback, FailurePolicy, GroupId, GroupSpec, NodeName, OnStopFail, OpTimeouts,
@@ -342,10 +342,8 @@ impl Layout {
                 auto_failback: if self.auto_failback { AutoFailback::On } else { AutoFailback::Off },
                 witnesses: self.witness.map(|node| self.names[node].clone()).into_iter().collect(),
             },
-            graph: Default::default(),
+            model: CompiledModel { failing: self.failing.clone(), ..CompiledModel::default() },
             source: Default::default(),
-            rules: Default::default(),
-            failing: self.failing.clone(),
             mounts: Default::default(),
             names: Default::default(),
             hooks: Default::default(),
@@ -353,8 +351,9 @@ impl Layout {
             keys: Keys { signing: 1, keys: BTreeMap::new() },
         };
         if let Some(duties) = self.duties.get(variant) {
-            let Config { graph, source, hooks, addressing, .. } = Config::clone(duties);
-            return Config { graph, source, hooks, addressing, ..config };
+            let Config { model, source, hooks, addressing, .. } = Config::clone(duties);
+            let model = CompiledModel { graph: model.graph, ..config.model };
+            return Config { model, source, hooks, addressing, ..config };
         }
         let Some(file) = self.crm.get(variant) else { return config };
         let Config { cluster, resources, keys, .. } = config;

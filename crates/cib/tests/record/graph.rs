@@ -37,7 +37,7 @@ fn a_stored_graph_is_read_from_the_log_and_from_the_state() {
     assert_eq!(json["outlooks"].to_string(), r#"[[["db","a"],"may_restart"],[["disk","a"],"stalled"]]"#);
     let record: Record = serde_json::from_value(json).unwrap();
     assert_eq!(record, it.0);
-    let graph = record.graph.as_ref().unwrap().graph();
+    let graph = &record.graph.as_ref().unwrap().model().graph;
     assert_eq!(graph.management(record.spec(&"db".into()).unwrap()), Management::Unmanaged);
     assert_eq!(graph.checks().len(), 1);
 }

@@ -38,13 +38,13 @@ pub(crate) struct Forecast<'a> {
 
 impl<'a> Forecast<'a> {
     pub(crate) fn new(config: &'a Config) -> Forecast<'a> {
-        let (model, nodes) = (config.rules.scored_model(), &config.cluster.nodes);
+        let (model, nodes) = (config.model.rules.scored_model(), &config.cluster.nodes);
         let eligible: Vec<&NodeName> = nodes.iter().filter(|node| !config.resources.is_witness(node)).collect();
         let offline = Preview::offline(config, hearth_crm::assumed_attributes(model));
         let joined = offline.clone().with(nodes);
         let (scores, first) = (joined.scores(), joined.settled());
 
-        let scored = || eligible.iter().copied().filter(|_| !config.rules.is_empty());
+        let scored = || eligible.iter().copied().filter(|_| !config.model.rules.is_empty());
         let failover = |lost: &'a NodeName| {
             let without = first.clone().without(lost).settled();
             let back = without.clone().with([lost]).settled();
@@ -81,7 +81,7 @@ impl<'a> Forecast<'a> {
     pub(super) fn home(&self, group: &GroupSpec) -> Option<Home<'a>> {
         let (name, is_promoted) = group.clone_role().unwrap_or((group.id.as_str(), false));
         let at = *self.units.get(name)?;
-        let (model, names) = (self.config.rules.scored_model(), &self.config.cluster.nodes);
+        let (model, names) = (self.config.model.rules.scored_model(), &self.config.cluster.nodes);
         let home = |nodes: &[&'a NodeName], text: &str| {
             Some(Home { nodes: nodes.to_vec(), fails_back: false, text: text.to_owned() })
         };
@@ -92,7 +92,7 @@ impl<'a> Forecast<'a> {
         if meta.managed == Some(false) || meta.maintenance == Some(true) || model.properties.maintenance == Some(true) {
             return home(&candidates, "unmanaged: Hearth does not start, stop or move it");
         }
-        if self.config.rules.is_off(name) {
+        if self.config.model.rules.is_off(name) {
             return home(&[], "stopped by the configuration");
         }
         if is_promoted {

@@ -106,7 +106,7 @@ fn takeover(config: &Config) -> Option<String> {
     let slowest = config.resources.groups.iter().map(|group| {
         let timed = group.resources.iter().filter(|spec| spec.address().is_none());
         let timeouts = |spec: &ResourceSpec| {
-            config.graph.operations(spec).map_or(spec.timeouts, |it| it.applied_to(spec).timeouts)
+            config.model.graph.operations(spec).map_or(spec.timeouts, |it| it.applied_to(spec).timeouts)
         };
         timed.map(|spec| timeouts(spec).start).sum::<Duration>()
     });
@@ -154,7 +154,7 @@ fn by_watchdog(config: &Config) -> Vec<String> {
 
 /// That the reset comes before a group has had its time to stop.
 fn cut_off(config: &Config, budget: Duration) -> Option<String> {
-    let longest = Some(config.graph.longest_stop(&config.resources)).filter(|longest| *longest > budget)?;
+    let longest = Some(config.model.graph.longest_stop(&config.resources)).filter(|longest| *longest > budget)?;
     Some(format!(
         "self-fence: the timeouts allow a clean stop to take {}, but the node is reset if the stop takes longer than {}",
         span(longest),
@@ -167,7 +167,7 @@ fn by_itself(config: &Config) -> Vec<String> {
     let (Some(it), Some(budget)) = (&config.cluster.self_fence, hearth_config::self_fence_budget(config)) else {
         return Vec::new();
     };
-    let longest = config.graph.longest_stop(&config.resources);
+    let longest = config.model.graph.longest_stop(&config.resources);
     let from = match it.within {
         Some(_) => String::new(),
         None if longest.is_zero() => " (only virtual IPs need to be stopped)".to_owned(),

@@ -47,7 +47,7 @@ pub(super) fn write(page: &mut Page, config: &Config, forecast: &Forecast<'_>, m
 
 /// Returns the node checks and hooks of a group, each with its effect.
 pub(super) fn observers(config: &Config, group: &GroupSpec) -> Vec<(String, String)> {
-    let checks = config.graph.checks().get(&group.id).into_iter().flatten().map(|check| {
+    let checks = config.model.graph.checks().get(&group.id).into_iter().flatten().map(|check| {
         let Schedule { interval, rise, fall, .. } = check.schedule;
         let effect = if check.is_required { "required" } else { "preferred" };
         (check.attribute.clone(), format!("{effect}; runs on every node every {interval:?}, fall {fall}, rise {rise}"))
@@ -90,7 +90,7 @@ pub(super) fn home<'a>(config: &'a Config, group: &'a GroupSpec) -> Home<'a> {
         AutoFailback::Off => "; does not move back when its preferred node returns",
     };
     let ends = if is_closed(config, group) { ", else nowhere" } else { "" };
-    let delay = config.graph.failback_delay().filter(|_| names.len() > 1);
+    let delay = config.model.graph.failback_delay().filter(|_| names.len() > 1);
     let delay = delay.map(|delay| format!(" for {delay:?}")).unwrap_or_default();
     let text = format!("on {}{ends}{stays}{delay}", names.join(", else "));
     Home { nodes: order, fails_back: config.resources.auto_failback == AutoFailback::On, text }

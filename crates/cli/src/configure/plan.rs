@@ -69,7 +69,7 @@ fn plan(socket: &Path, directory: &Path, config: &Config) -> Result<Plan, Troubl
         format!("the agent of {name} reports a promotion score; its real scores may promote another node")
     };
     let mut assumptions: Vec<String> = trace.assumed_scores.iter().map(score).collect();
-    if !config.graph.checks().is_empty() {
+    if !config.model.graph.checks().is_empty() {
         assumptions.push("the checks of needs:: and prefers:: keep their results, and new ones pass".to_owned());
     }
     if config.addressing.attribute_count() > 0 {

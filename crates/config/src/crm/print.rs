@@ -20,20 +20,8 @@ const SCORE_STEP: usize = 100;
 
 /// Returns the groups of a configuration without resources.crm in crm syntax. Comments name what must stay in haresources.
 pub fn to_crm(config: &Config) -> String {
-    // ha.cf and authkeys stay as they are. `rules` and `source` follow from resources.crm, and the printer reads the others.
-    let Config {
-        cluster: _,
-        keys: _,
-        failing: _,
-        rules: _,
-        source: _,
-        graph: _,
-        mounts: _,
-        hooks: _,
-        names,
-        resources,
-        addressing,
-    } = config;
+    // ha.cf and authkeys stay as they are. `source` follows from the rest, and the printer reads the others.
+    let Config { cluster: _, keys: _, model: _, source: _, mounts: _, hooks: _, names, resources, addressing } = config;
     let ResourceModel { groups, auto_failback, witnesses: _ } = resources;
     let Addressing { without_reset: _, providers: _, probes: _, anycast } = addressing;
 
@@ -85,7 +73,7 @@ impl Printer<'_> {
     /// Prints a group with its members, and a location for each node that it prefers.
     fn group(&mut self, group: &GroupSpec) {
         let (config, GroupSpec { id, preferred, resources }) = (self.config, group);
-        let checks = config.graph.checks().get(id).into_iter().flatten().map(|check| check.attribute.clone());
+        let checks = config.model.graph.checks().get(id).into_iter().flatten().map(|check| check.attribute.clone());
         let hooks = config.hooks.get(id).into_iter().flatten().map(|hook| hook.word());
         let probes =
             config.addressing.probes.iter().filter(|(_, of)| *of == id).map(|(port, _)| format!("probe::{port}"));

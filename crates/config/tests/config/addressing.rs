@@ -47,7 +47,7 @@ fn a_provider_belongs_to_the_address_before_it() {
 #[test]
 fn an_anycast_line_is_no_group_and_its_checks_are_tuned() {
     let config = read("fall 7", "everybody 192.0.2.54/32/lo needs::process:named").config.expect("a value");
-    assert!(config.resources.groups.is_empty() && config.graph.checks().is_empty());
+    assert!(config.resources.groups.is_empty() && config.model.graph.checks().is_empty());
     assert_eq!(config.addressing.anycast[0].checks[0].schedule.fall, 7);
 }
 

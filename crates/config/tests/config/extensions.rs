@@ -29,7 +29,7 @@ fn the_translation_of_a_line_keeps_its_checks_hooks_and_providers() {
     let new = config(read("rise 3 needs", "", Some(&to_crm(&old))));
 
     assert_eq!(new.resources.groups[0].id.as_str(), "shop");
-    assert!(old.graph.checks().values().eq(new.graph.checks().values()));
+    assert!(old.model.graph.checks().values().eq(new.model.graph.checks().values()));
     assert!(old.hooks.values().eq(new.hooks.values()));
     assert!(old.addressing.probes.keys().eq(new.addressing.probes.keys()));
     assert!(old.addressing.providers.values().eq(new.addressing.providers.values()));

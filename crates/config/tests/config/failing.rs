@@ -20,7 +20,7 @@ fn read(ha_cf: &str, crm: Option<&str>) -> Parsed {
 }
 
 fn of(parsed: &Parsed, id: &str) -> Failing {
-    parsed.config.as_ref().unwrap_or_else(|| panic!("{:#?}", parsed.complaints)).failing.of(&id.into())
+    parsed.config.as_ref().unwrap_or_else(|| panic!("{:#?}", parsed.complaints)).model.failing.of(&id.into())
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn each_action_has_its_own_response_and_invalid_ones_fall_back_to_the_default() 
         ("\nop_defaults on-fail=demote", [Restart, Fence, Demote, Restart]),
     ] {
         let parsed = read("", Some(&format!("primitive cache redis {operations}\nms caches cache\n")));
-        let failing = parsed.config.unwrap().failing;
+        let failing = parsed.config.unwrap().model.failing;
         let of = |id: &str| [OpAction::Start, OpAction::Stop].map(|action| failing.response(&id.into(), action));
         assert_eq!([of("cache@alpha"), of("cache:promoted")].concat(), expected, "{operations}");
     }

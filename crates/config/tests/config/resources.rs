@@ -45,7 +45,7 @@ fn a_group_has_native_addresses_and_its_own_times() {
     assert_eq!((vip.id.as_str(), vip.monitor), ("vip", Some(Duration::from_secs(7))));
     assert_eq!((web.agent.as_str(), web.timeouts.start), ("ocf:heartbeat:apache", Duration::from_secs(90)));
     assert_eq!(web.args, ["configfile=/etc/a b.conf"]);
-    assert_eq!(config.rules.model().constraints.len(), 1);
+    assert_eq!(config.model.rules.model().constraints.len(), 1);
 }
 
 #[test]

@@ -182,7 +182,7 @@ fn would_stay(
         return Err(Stays { reason, help: Help::Clear(other) });
     }
     // What goes with it, or needs it, may have to stop before.
-    if !alive.rules.is_empty() && !hearth_scheduler::plan(&next, &alive).actions.is_empty() {
+    if !alive.model.rules.is_empty() && !hearth_scheduler::plan(&next, &alive).actions.is_empty() {
         return Ok(BTreeSet::new());
     }
     let actions = hearth_scheduler::plan_for(&next, &alive, groups);
@@ -221,7 +221,7 @@ fn earlier_move(record: &Record, alive: &Alive, groups: &[GroupId]) -> Option<(G
         is_met && request.kind() == hearth_cib::PlacementKind::Move && !groups.contains(group)
     };
     let others: Vec<_> = record.placements.iter().filter(is_in_effect).collect();
-    if alive.rules.is_empty() || others.is_empty() {
+    if alive.model.rules.is_empty() || others.is_empty() {
         return None;
     }
     let destinations = hearth_scheduler::destinations(record, alive, |_, _| false);

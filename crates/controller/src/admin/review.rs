@@ -142,7 +142,8 @@ fn undone(cluster: &Cluster, record: &Record, config: &Config) -> Vec<String> {
     }
     // Constraints are not compared one by one, so any other text may lack the newer ones.
     let agreed_rules = cluster.rules().digest();
-    if lines.is_empty() && ![cluster.config().rules.digest(), config.rules.digest()].contains(&agreed_rules) {
+    if lines.is_empty() && ![cluster.config().model.rules.digest(), config.model.rules.digest()].contains(&agreed_rules)
+    {
         lines.push("the latest change of resources.crm".to_owned());
     }
     lines
@@ -172,7 +173,8 @@ fn new_checks(cluster: &Cluster, record: &Record, config: &Config) -> Vec<String
         let is_new = |name: &&String| {
             cluster.graph().checks().get(&old.id).into_iter().flatten().all(|it| it.attribute != **name)
         };
-        let required = config.graph.checks().get(&group.id).into_iter().flatten().filter(|check| check.is_required);
+        let required =
+            config.model.graph.checks().get(&group.id).into_iter().flatten().filter(|check| check.is_required);
         names.extend(required.map(|check| &check.attribute).filter(is_new).cloned());
     }
     names

@@ -53,7 +53,7 @@ const TASKS: u64 = 1 << 32;
 /// Whether the record gets new resources from the DC alone: it places by its own file, and reads that first.
 pub(crate) fn leaves_resources_to_dc(cluster: &Cluster) -> bool {
     let written = cluster.ledger().record().and_then(|record| record.written.as_ref());
-    let by_it = |written: &Written| written.is_new() && written.digest == cluster.config().rules.digest();
+    let by_it = |written: &Written| written.is_new() && written.digest == cluster.config().model.rules.digest();
     written.is_some_and(by_it) && !cluster.ledger().is_dc()
 }
 
@@ -104,7 +104,7 @@ impl Rewriting {
         if record.written.as_ref().is_some_and(|written| written.digest != before) {
             return Err(Reply::Overtaken);
         }
-        if cluster.config().rules.digest() != before {
+        if cluster.config().model.rules.digest() != before {
             let reason = "resources.crm on this node differs from the running configuration".to_owned();
             return Err(refused(reason, Some("run `hearth reload` first, or restore the file"), false));
         }
@@ -188,7 +188,7 @@ impl Rewriting {
                 "fix that, then run `hearth reload`",
             );
         }
-        let runs = cluster.config().rules.digest() == order.digest && record.digest == cluster.digest().1;
+        let runs = cluster.config().model.rules.digest() == order.digest && record.digest == cluster.digest().1;
         if !runs && written.is_some_and(is_ours) {
             let help = "see `hearth status` and `hearth timeline`";
             return if waited >= PATIENCE {
@@ -230,6 +230,6 @@ impl Rewriting {
 /// The text that is agreed, if this node's is an older one.
 fn newer_text(cluster: &Cluster) -> Option<&Written> {
     let written = cluster.ledger().record()?.written.as_ref()?;
-    let own = cluster.config().rules.digest();
+    let own = cluster.config().model.rules.digest();
     (own != written.digest && written.replaced.contains(&own)).then_some(written)
 }

@@ -163,7 +163,7 @@ impl Cluster {
     /// boot has left resources running.
     pub(crate) fn begin_adoption(&mut self, fx: &mut Effects, now: Timestamp, is_requested: bool, has_run: bool) {
         let is_new = !has_run && self.record().is_none() && self.ledger.given_up().is_empty();
-        if is_new && (is_requested || self.config.graph.is_in_maintenance()) {
+        if is_new && (is_requested || self.config.model.graph.is_in_maintenance()) {
             self.adoptions.local = Some(Phase::Joining);
         } else if is_requested {
             let text = "--adopt has no effect, because this node has been a member of a cluster.".to_owned();

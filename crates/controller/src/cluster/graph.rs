@@ -4,23 +4,24 @@ use super::Cluster;
 use crate::cluster::unmanaged::Unmanaged;
 use hearth_cib::{Entry, OVERRIDES_FROM, Record};
 use hearth_codec::AgreedGraph;
-use hearth_config::Rules;
 use hearth_model::graph::{Graph, MAINTENANCE_ATTRIBUTE, Management};
+use hearth_model::{CompiledModel, Rules};
 use hearth_types::{FailurePolicy, GroupSpec, MultipleActive};
 
 impl Cluster {
-    fn agreed_graph(&self) -> Option<&AgreedGraph> {
-        self.ledger.record()?.graph.as_ref()
+    /// Returns the model that `record` stores, or else that of this node's files. Its failure policy may lack the lines of ha.cf.
+    fn model_of<'a>(&'a self, record: Option<&'a Record>) -> &'a CompiledModel {
+        record.and_then(|record| record.graph.as_ref()).map_or(&self.config.model, AgreedGraph::model)
     }
 
     /// Returns the placement constraints.
     pub(crate) fn rules(&self) -> &Rules {
-        self.agreed_graph().map_or(&self.config.rules, AgreedGraph::rules)
+        &self.model_of(self.ledger.record()).rules
     }
 
     /// Returns the order edges, management modes and operations.
     pub(crate) fn graph(&self) -> &Graph {
-        self.agreed_graph().map_or(&self.config.graph, AgreedGraph::graph)
+        &self.model_of(self.ledger.record()).graph
     }
 
     /// Returns the digest of the configuration that [`Cluster::graph`] belongs to.
@@ -30,20 +31,17 @@ impl Cluster {
 
     /// Returns the failure policy. The lines of ha.cf are always those of this node.
     pub(crate) fn failing(&self) -> FailurePolicy {
-        self.failing_by(self.agreed_graph())
+        self.failing_by(self.model_of(self.ledger.record()))
     }
 
-    fn failing_by(&self, agreed: Option<&AgreedGraph>) -> FailurePolicy {
-        let local = &self.config.failing;
-        agreed.map_or_else(|| local.clone(), |agreed| local.with_configured(&agreed.source().failing))
+    fn failing_by(&self, model: &CompiledModel) -> FailurePolicy {
+        self.config.model.failing.with_configured(model.failing.configured())
     }
 
-    /// Returns the same three as they will be once the entries that this DC has proposed are decided.
-    pub(crate) fn planning_inputs(&self) -> (&Rules, &Graph, FailurePolicy) {
-        match self.pending_record.as_ref().or(self.ledger.record()).and_then(|record| record.graph.as_ref()) {
-            Some(agreed) => (agreed.rules(), agreed.graph(), self.failing_by(Some(agreed))),
-            None => (&self.config.rules, &self.config.graph, self.failing_by(None)),
-        }
+    /// Returns the model as it will be once the entries that this DC has proposed are decided.
+    pub(crate) fn planning_model(&self) -> CompiledModel {
+        let model = self.model_of(self.pending_record.as_ref().or(self.ledger.record()));
+        CompiledModel { rules: model.rules.clone(), graph: model.graph.clone(), failing: self.failing_by(model) }
     }
 
     /// Returns the entry that stores this node's graph, if it has one and the cluster state can hold it.

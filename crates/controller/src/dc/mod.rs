@@ -270,7 +270,6 @@ impl Dc {
         let mut alive: BTreeSet<NodeName> = cluster.others().filter(|name| cluster.is_there(name)).cloned().collect();
         alive.insert(cluster.local().clone());
         let (leaving, without_disk) = (cluster.leaving().clone(), without_disk(cluster));
-        let (rules, graph, failing) = cluster.planning_inputs();
         let (quarantined, foreign) = (self.quarantined(cluster), cluster.foreign_addresses());
         Alive {
             alive,
@@ -279,9 +278,7 @@ impl Dc {
             quarantined,
             foreign,
             blocked_ports: cluster.blocked_failbacks(),
-            rules: rules.clone(),
-            graph: graph.clone(),
-            failing,
+            model: cluster.planning_model(),
         }
     }
 

@@ -148,8 +148,7 @@ impl Dc {
     pub(crate) fn take_up_plans(&mut self, cluster: &Cluster) {
         let Some(record) = cluster.record_with_pending().filter(|record| is_large(record)) else { return };
         if let Some((_, alive, _)) = self.planned.as_mut() {
-            let (rules, graph, failing) = cluster.planning_inputs();
-            (alive.rules, alive.graph, alive.failing) = (rules.clone(), graph.clone(), failing);
+            alive.model = cluster.planning_model();
             self.plans.course.follow(record, alive);
         }
     }
@@ -213,7 +212,7 @@ impl Dc {
     /// Whether the plan was made for this record and for those who are there now.
     fn is_planned(&self, cluster: &Cluster, record: &Record) -> bool {
         let Some((applied, there, epoch)) = &self.planned else { return false };
-        let (nodes, (rules, _, failing)) = (&cluster.config().cluster.nodes, cluster.planning_inputs());
+        let (nodes, model) = (&cluster.config().cluster.nodes, cluster.planning_model());
         *applied == record.applied
             && *epoch == record.epoch
             && there.leaving == *cluster.leaving()
@@ -222,8 +221,8 @@ impl Dc {
             && there.quarantined == self.quarantined(cluster)
             && there.foreign == cluster.foreign_addresses()
             && there.blocked_ports == cluster.blocked_failbacks()
-            && there.rules == *rules
-            && there.failing == failing
+            && there.model.rules == model.rules
+            && there.model.failing == model.failing
             && cluster.others().all(|name| there.alive.contains(name) == cluster.is_there(name))
     }
 

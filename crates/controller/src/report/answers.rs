@@ -9,7 +9,7 @@ use hearth_control::Reply;
 use hearth_scheduler::Alive;
 use hearth_types::{FailurePolicy, Timestamp};
 
-/// The serialised form of `hearth_dryrun::State`.
+/// The reply from which `hearth_dryrun::State` is read.
 #[derive(serde::Serialize)]
 struct State<'a, Rules> {
     record: &'a Record,

@@ -20,7 +20,7 @@ impl View<'_> {
 
         let group = named.group();
         let unit = group.unit();
-        let scores = alive.rules.names(unit).then(|| hearth_scheduler::scores(record, &alive));
+        let scores = alive.model.rules.names(unit).then(|| hearth_scheduler::scores(record, &alive));
         for (node, total, lines) in scores.into_iter().flatten().filter(|it| it.unit == unit).flat_map(|it| it.nodes) {
             let score = NodeScore { total: total.to_string(), parts: lines.iter().map(part).collect() };
             why.nodes.iter_mut().filter(|it| it.node == node).for_each(|it| it.score = Some(score.clone()));

@@ -3,11 +3,15 @@
 use crate::host;
 use hearth_codec::AgreedGraph;
 use hearth_crm::{outline, read};
-use hearth_model::Rules;
+use hearth_model::{CompiledModel, Rules};
 use serde_json::Value;
 
 /// Returns the rules of a text without the positions in it.
 fn meaning(text: &str) -> Value {
+    without_positions(&Rules::new(read(text).0, 0))
+}
+
+fn without_positions(rules: &Rules) -> Value {
     fn strip(value: &mut Value) {
         match value {
             Value::Object(members) => {
@@ -18,7 +22,7 @@ fn meaning(text: &str) -> Value {
             _ => {}
         }
     }
-    let mut value = serde_json::to_value(Rules::new(read(text).0, 0)).unwrap();
+    let mut value = serde_json::to_value(rules).unwrap();
     strip(&mut value);
     value
 }
@@ -35,10 +39,14 @@ alert mail /bin/true to geheim@example.org
 order o Optional: db web
 "#;
 
+fn pacemaker_files() -> impl Iterator<Item = String> {
+    let cases = include_str!("pacemaker.jsonl").lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    cases.map(|case| case["crm"].as_str().unwrap().to_owned())
+}
+
 #[test]
 fn the_outline_has_the_rules_of_the_file() {
-    let cases = include_str!("pacemaker.jsonl").lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
-    for text in cases.map(|case| case["crm"].as_str().unwrap().to_owned()).chain([PASTED.to_owned()]) {
+    for text in pacemaker_files().chain([PASTED.to_owned()]) {
         for text in [format!("{text}commit\n"), text] {
             assert_eq!(meaning(&outline(&text)), meaning(&text), "{text}");
         }
@@ -54,10 +62,25 @@ fn the_outline_has_no_secrets() {
     assert!(!text.contains("geheim") && text.contains("stonith:fence_apc"), "{text}");
 }
 
+/// Harm: placement or order changes when a node switches from its own files to the model in the cluster state.
 #[test]
-fn the_stored_graph_equals_the_local_one() {
-    let config = host::parse(&PASTED.replace("alert ", "# ")).config.expect("a valid file");
-    assert_eq!(*AgreedGraph::compile(config.source.clone()).graph(), config.graph);
+fn decoding_an_encoded_model_gives_the_same_model() {
+    let checked =
+        "primitive db ocf:site:db op monitor interval=5s on-fail=stop meta hearth-needs=tcp::127.0.0.1:5432\n";
+    let own = [PASTED.replace("alert ", "# "), checked.to_owned()].map(|text| {
+        let parsed = host::parse(&text);
+        parsed.config.unwrap_or_else(|| panic!("{:#?}", parsed.complaints))
+    });
+    assert!(!own[1].model.graph.checks().is_empty() && !own[1].model.failing.is_empty());
+    let configs: Vec<_> = pacemaker_files().filter_map(|text| host::parse(&text).config).chain(own).collect();
+    assert!(configs.len() > 10, "only {} files are valid", configs.len());
+    for config in configs {
+        let decoded: AgreedGraph = serde_json::from_str(&serde_json::to_string(&config.source).unwrap()).unwrap();
+        let (CompiledModel { rules, graph, failing }, text) = (decoded.model(), &config.source.text);
+        assert_eq!(decoded.error(), None, "{text}");
+        assert_eq!(without_positions(rules), without_positions(&config.model.rules), "{text}");
+        assert_eq!((graph, failing), (&config.model.graph, &config.model.failing), "{text}");
+    }
 }
 
 /// Removes the members that have their default value, so that a new optional field does not change the sample.

@@ -20,7 +20,7 @@ impl Planner<'_> {
     /// The failure for which a group stays down while its node stops, has stopped, or is back. One that was lost is another
     /// matter: whoever takes over starts anew.
     pub(super) fn held(&self, group: &GroupSpec, current: Option<&NodeName>) -> Option<Held> {
-        if self.view.failing.is_empty() || self.record.failures.is_empty() {
+        if self.view.model.failing.is_empty() || self.record.failures.is_empty() {
             return None;
         }
         let counts = |name: &NodeName, member: MemberState| match current {
@@ -80,7 +80,7 @@ impl Planner<'_> {
     /// Whoever has just joined may have to tell of such a failure again, which the record has forgotten. Nobody waits for that
     /// where a node is lost: then it may be a takeover.
     pub(super) fn may_tell(&self, group: &GroupSpec) -> Option<NodeName> {
-        let failing = &self.view.failing;
+        let failing = &self.view.model.failing;
         let is_told = !failing.is_empty() && group.resources.iter().any(|it| failing.holding(&it.id).next().is_some());
         let mut nodes = self.record.nodes.iter();
         if !is_told || nodes.clone().any(|(_, node)| node.member == MemberState::Lost) {

@@ -37,7 +37,7 @@ impl Planner<'_> {
     ///
     /// The group does not wait while a node is away, because this may be its failover.
     fn undefined_here(&self, group: &GroupSpec) -> Option<String> {
-        let is_from_crm = !self.view.rules.is_empty() && (group.preferred.is_empty() || group.is_instance());
+        let is_from_crm = !self.view.model.rules.is_empty() && (group.preferred.is_empty() || group.is_instance());
         let is_complete = || self.record.node_order.iter().all(|node| self.view.alive.contains(node));
         let why = "resources.crm on the DC does not define it; copy the file there and run `hearth reload`";
         (is_from_crm && !self.targets.contains_key(&group.id) && is_complete()).then(|| why.into())

@@ -47,7 +47,7 @@ fn edges_before<'a>(
 impl Planner<'_> {
     /// Returns the first member from position `from` on that may not start on its target node yet, with the reason.
     pub(super) fn delayed_start(&self, group: &GroupSpec, target: &Target, from: usize) -> Option<(usize, String)> {
-        let (graph, node) = (&self.view.graph, target.node.as_ref()?);
+        let (graph, node) = (&self.view.model.graph, target.node.as_ref()?);
         let mut members = group.resources.iter().enumerate().take(target.members).skip(from);
         members.find_map(|(position, member)| {
             let for_edge = |edge: &Edge| match edge.strength {
@@ -70,7 +70,7 @@ impl Planner<'_> {
     /// Returns why the members of a group from position `kept` on may not stop yet.
     pub(super) fn delayed_stop(&self, group: &GroupSpec, kept: usize) -> Option<String> {
         let members = group.resources.iter().take(self.included(group)).skip(kept);
-        members.flat_map(|member| edges_before(&self.view.graph, member, Action::Stop)).find_map(|edge| {
+        members.flat_map(|member| edges_before(&self.view.model.graph, member, Action::Stop)).find_map(|edge| {
             if edge.strength == Strength::Exclusive {
                 return self.overlap(group, edge);
             }
@@ -86,7 +86,7 @@ impl Planner<'_> {
     pub(super) fn pending_demotion(&self, group: &GroupSpec, kept: usize) -> Option<String> {
         let node = &self.record.assignments.get(&group.id)?.node;
         let members = group.resources.iter().take(self.included(group)).skip(kept);
-        let is_replica = |it: &&ResourceSpec| !it.is_promoted_role() && self.view.graph.is_promotable(it);
+        let is_replica = |it: &&ResourceSpec| !it.is_promoted_role() && self.view.model.graph.is_promotable(it);
         members.filter(is_replica).filter(|it| self.record.flag(&it.id, node).is_some()).find_map(|member| {
             let role = Vertex { promoted: true, ..Vertex::of(member) };
             let primary = self.pending(&role, Action::Stop).first()?.node;
@@ -145,7 +145,7 @@ impl Planner<'_> {
         member: &'a ResourceSpec,
         node: &'a NodeName,
     ) -> impl Iterator<Item = Pending<'a>> {
-        let graph = &self.view.graph;
+        let graph = &self.view.model.graph;
         let active = graph.uses_capacity(member).then(|| self.record.active_on(node)).into_iter().flatten();
         active.filter(|id| **id != member.id).filter_map(move |id| {
             let (index, position) = self.record.model.place(id)?;
@@ -182,7 +182,7 @@ impl Planner<'_> {
     }
 
     fn prerequisites(&self, vertex: &Vertex, action: Action) -> Vec<(Vertex, Action)> {
-        self.view.graph.prerequisites(vertex, action, |vertex, action| !self.pending(vertex, action).is_empty())
+        self.view.model.graph.prerequisites(vertex, action, |vertex, action| !self.pending(vertex, action).is_empty())
     }
 
     /// Returns true if an action will complete while `group` keeps running. Waiting for any other action could last for ever.

@@ -125,7 +125,7 @@ impl Planner<'_> {
 
     /// Returns why a group has no node to go to.
     pub(super) fn nowhere(&self, group: &GroupSpec) -> String {
-        if self.view.rules.is_off(group.unit()) {
+        if self.view.model.rules.is_off(group.unit()) {
             return "disabled by target-role in resources.crm".into();
         }
         match self.obstacles(group) {
@@ -139,7 +139,7 @@ impl Planner<'_> {
         let candidates = self.nodes_with_obstacles(group);
         let against = |it: &Candidate| Some(since::hindered(&it.node, &it.obstacle.as_ref()?.text));
         let mut against: Vec<String> = candidates.iter().filter_map(against).collect();
-        if (1..candidates.len()).contains(&against.len()) && self.view.rules.names(group.unit()) {
+        if (1..candidates.len()).contains(&against.len()) && self.view.model.rules.names(group.unit()) {
             against.push("resources.crm excludes the other nodes (see `hearth why-not`)".into());
         }
         (!against.is_empty()).then(|| against.join("; "))

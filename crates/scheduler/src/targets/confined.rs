@@ -17,7 +17,7 @@ pub fn confined_groups(record: &Record, view: &Alive, node: &NodeName) -> BTreeS
     };
     let mut confined: BTreeSet<GroupId> =
         record.model.groups.iter().filter(is_excluded).map(|it| it.id.clone()).collect();
-    if view.rules.is_empty() {
+    if view.model.rules.is_empty() {
         return confined;
     }
 

@@ -80,7 +80,7 @@ impl Groups<'_> {
         let (instances, roles) = (self.all(unit, false), self.rights(unit));
         let longest = |place: &Place| place.members.iter().copied().max().unwrap_or(0);
         let members = Some(longest(place)).filter(|members| *members < longest(enabled));
-        let members = if self.view.rules.is_off(&unit.id().text) { Some(0) } else { members };
+        let members = if self.view.model.rules.is_off(&unit.id().text) { Some(0) } else { members };
         if let Some(members) = members {
             let demand = if members == 0 { Demand::Disabled } else { Demand::Members(members) };
             demands.extend(instances.iter().chain(&roles).map(|id| (id.clone(), demand)));

@@ -35,8 +35,13 @@ pub(crate) struct Exceptions {
 
 impl<'a> Groups<'a> {
     pub(crate) fn new(record: &'a Record, view: &'a Alive) -> Groups<'a> {
-        let groups =
-            Groups { record, view, model: view.rules.scored_model(), positions: Vec::new(), roles_only: Vec::new() };
+        let groups = Groups {
+            record,
+            view,
+            model: view.model.rules.scored_model(),
+            positions: Vec::new(),
+            roles_only: Vec::new(),
+        };
         Groups { positions: groups.model.units.iter().map(|unit| groups.position_of(unit)).collect(), ..groups }
     }
 
@@ -160,8 +165,10 @@ impl<'a> Groups<'a> {
         };
         let obstacles = against(view);
         // A node on which something has failed is better than none.
-        if view.failing.has(OnFail::Standby) && obstacles.iter().all(Option::is_some) {
-            return against(&Alive { failing: FailurePolicy::default(), ..view.clone() });
+        if view.model.failing.has(OnFail::Standby) && obstacles.iter().all(Option::is_some) {
+            let mut lenient = view.clone();
+            lenient.model.failing = FailurePolicy::default();
+            return against(&lenient);
         }
         obstacles
     }
@@ -170,7 +177,7 @@ impl<'a> Groups<'a> {
     fn close_unfit(&self, present: &mut Present<'_>) {
         let (record, view) = (self.record, self.view);
         let has_providers = crate::provider::has_reports(record);
-        if view.graph.checks().is_empty() && !has_providers {
+        if view.model.graph.checks().is_empty() && !has_providers {
             return;
         }
 

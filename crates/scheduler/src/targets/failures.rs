@@ -85,9 +85,11 @@ impl Groups<'_> {
             let (name, instance) = Instance::split(id.as_str());
             let scope = self.record.spec(id).map_or(FailureScope::Instance, |spec| spec.failure_scope(failure.code));
             // An ignored failure moves nothing, and a blocked resource waits for the operator where it is.
-            let on_fail = view.failing.on_fail(id);
+            let on_fail = view.model.failing.on_fail(id);
             let (closes, counts) = match action {
-                OpAction::Start => (self.record.is_banned_by_start(&view.failing, id, node), instance.is_promoted()),
+                OpAction::Start => {
+                    (self.record.is_banned_by_start(&view.model.failing, id, node), instance.is_promoted())
+                }
                 OpAction::Monitor if on_fail == OnFail::Ignore || on_fail.waits_for_people() => (false, false),
                 OpAction::Monitor => (scope != FailureScope::Instance, true),
                 _ => (false, false),

@@ -118,8 +118,11 @@ impl Groups<'_> {
         firsts: &'g [GroupId],
     ) -> Option<&'g GroupId> {
         let unit = &self.model.units[before.first.unit];
-        let edges =
-            self.view.graph.edges(self.record.model.group(then)?.resources.get(before.then.member.unwrap_or(0))?)?;
+        let edges = self
+            .view
+            .model
+            .graph
+            .edges(self.record.model.group(then)?.resources.get(before.then.member.unwrap_or(0))?)?;
         let is_tied = |edge: &Edge| {
             (edge.action, edge.strength, edge.same_node) == (Action::Start, Strength::Mandatory, true)
                 && unit.members.iter().any(|member| member.id.text == edge.other.resource)

@@ -10,7 +10,7 @@ fn cluster(is_required: bool) -> Story {
     ["nodes a b", "group a web", "reload", "join a b"].into_iter().for_each(|fact| story.tell(fact));
     story.record.wire_version = hearth_types::NEWEST_WIRE_VERSION;
     let check = NodeCheck { attribute: "proxy".into(), is_required, schedule: Default::default() };
-    story.view.graph = Graph::default().with_checks([("web".into(), vec![check])].into());
+    story.view.model.graph = Graph::default().with_checks([("web".into(), vec![check])].into());
     story
 }
 

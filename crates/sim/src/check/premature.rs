@@ -79,7 +79,7 @@ fn check_needs(site: &Site, node: usize, spec: &ResourceSpec, blame: &mut Blame<
     if group.resources.iter().any(|member| machine.kernel.runs(&member.id)) {
         return;
     }
-    for check in config.graph.checks().get(&group.id).into_iter().flatten().filter(|check| check.is_required) {
+    for check in config.model.graph.checks().get(&group.id).into_iter().flatten().filter(|check| check.is_required) {
         if machine.programs.failing_checks.get(&check.attribute).is_some_and(|since| *since <= machine.started_at) {
             blame.that(format!("needs: {} starts {}, but the check has never passed", site.name(node), spec.id));
         }

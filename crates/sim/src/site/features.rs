@@ -9,14 +9,14 @@ impl Site {
     /// Returns true if every `needs::` check that a node's files have for a group passes there.
     pub fn passes_needs(&self, node: usize, group: &GroupId) -> bool {
         let machine = &self.machines[node];
-        let mut checks = machine.config.graph.checks().get(group).into_iter().flatten();
+        let mut checks = machine.config.model.graph.checks().get(group).into_iter().flatten();
         checks.all(|check| !check.is_required || !machine.programs.failing_checks.contains_key(&check.attribute))
     }
 
     /// Returns true if all `needs::` and `prefers::` checks that a node's files have for a group pass there.
     pub(crate) fn passes_checks(&self, node: usize, group: &GroupId) -> bool {
         let machine = &self.machines[node];
-        let mut checks = machine.config.graph.checks().get(group).into_iter().flatten();
+        let mut checks = machine.config.model.graph.checks().get(group).into_iter().flatten();
         checks.all(|check| !machine.programs.failing_checks.contains_key(&check.attribute))
     }
 

@@ -95,7 +95,7 @@ pub(super) fn parse(new: &[OutputFile]) -> Outcome<(Config, String)> {
 pub(super) fn inspect(new: &[OutputFile]) -> Outcome<Inspection> {
     let (config, warnings) = parse(new)?;
     let group = |group: &GroupSpec| {
-        let checks = config.graph.checks().get(&group.id).into_iter().flatten();
+        let checks = config.model.graph.checks().get(&group.id).into_iter().flatten();
         Group {
             name: config.names.get(&group.id).cloned().unwrap_or_else(|| group.id.to_string()),
             preferred: group.preferred.first().map(ToString::to_string),

@@ -87,7 +87,7 @@ pub(super) fn set_maintenance(is_on: bool, config: &Config) -> Outcome {
         return Err("not all nodes have joined Pacemaker, which stays in maintenance mode".to_owned());
     }
     system::run(&["crm_resource", "--wait", "--timeout", "120s"])?;
-    if is_on || config.graph.is_in_maintenance() {
+    if is_on || config.model.graph.is_in_maintenance() {
         return Ok(());
     }
     system::run(&[&property[..], &["--delete"]].concat()).map(drop)

@@ -35,7 +35,7 @@ fn outcome(crm: &str) -> Outcome {
     assert!(trace.is_settled, "{crm}");
     let ports = first.addressing.probes.keys().map(u16::to_string);
     let words = first.words().map(String::from).chain(ports).collect();
-    (trace, first.cluster.fencing, first.failing, words)
+    (trace, first.cluster.fencing, first.model.failing, words)
 }
 
 /// Returns every spelling of a row as it is written in crm syntax, each with its name. `value` is used unless the row lists values.

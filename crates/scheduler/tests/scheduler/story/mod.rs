@@ -134,7 +134,7 @@ impl Story {
             ["on-fail", id, word] => {
                 let on_fail = OnFail::ALL.into_iter().find(|it| it.as_str() == *word);
                 let written = Failing { on_fail, ..Failing::default() };
-                self.view.failing = FailurePolicy::new(Failing::default(), [((*id).into(), written)].into());
+                self.view.model.failing = FailurePolicy::new(Failing::default(), [((*id).into(), written)].into());
             }
             ["leaving", nodes @ ..] => self.view.leaving = nodes.iter().map(|node| NodeName::from(*node)).collect(),
             ["settle"] => self.settle(),

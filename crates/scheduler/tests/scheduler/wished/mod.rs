@@ -74,8 +74,8 @@ fn cluster(crm: &str) -> Story {
     let configured = hearth_types::ResourceModel { groups: groups(&model), ..Default::default() };
     let nodes = NODES.map(node).to_vec();
     story.decide(Entry::Configure { model: configured, digest: 2, nodes });
-    story.view.graph = hearth_model::graph::Graph::compile(&model);
-    story.view.rules = Rules::new(model, 1);
+    story.view.model.graph = hearth_model::graph::Graph::compile(&model);
+    story.view.model.rules = Rules::new(model, 1);
     story.tell("join a b c");
     story.record.wire_version = hearth_types::NEWEST_WIRE_VERSION;
     story
@@ -189,8 +189,8 @@ fn a_replacement_starts_only_after_the_dependents_have_stopped() {
 /// Makes the DC plan by another text, without a change of the cluster state.
 fn plan_by(story: &mut Story, crm: &str) {
     let (model, _) = hearth_crm::read(crm);
-    story.view.graph = hearth_model::graph::Graph::compile(&model);
-    story.view.rules = Rules::new(model, 3);
+    story.view.model.graph = hearth_model::graph::Graph::compile(&model);
+    story.view.model.rules = Rules::new(model, 3);
 }
 
 /// Harm: one instance is assigned and unassigned hundreds of times a second, and never runs.

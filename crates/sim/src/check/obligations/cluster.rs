@@ -63,7 +63,7 @@ fn check_preferences(site: &Site, record: &Record, group: &GroupSpec, nodes: (us
     let reaches = |node: usize| site.layout.has_ping_nodes() && site.machines[node].pingable;
     let passed = |node: usize| {
         let machine = &site.machines[node];
-        let checks = machine.config.graph.checks().get(&group.id).into_iter().flatten();
+        let checks = machine.config.model.graph.checks().get(&group.id).into_iter().flatten();
         checks.filter(|it| !it.is_required && !machine.programs.failing_checks.contains_key(&it.attribute)).count()
     };
     let name = site.name(owner);

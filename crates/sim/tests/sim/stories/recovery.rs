@@ -18,7 +18,7 @@ fn configured(nodes: usize, options: &str) -> Cluster {
         if options.ends_with("on-fail=fence") {
             let fence = |action: &str| options.contains(action).then_some(OnFail::Fence);
             let fences = Failing { on_start_fail: fence("start"), on_fail: fence("monitor"), ..Failing::default() };
-            Arc::make_mut(&mut it.crm[0].config).failing =
+            Arc::make_mut(&mut it.crm[0].config).model.failing =
                 FailurePolicy::new(Failing::default(), [("db".into(), fences)].into());
         }
     })
