@@ -2,6 +2,8 @@
 
 mod events;
 mod licences;
+mod model;
+mod source;
 mod tidy;
 
 fn root() -> std::path::PathBuf {
