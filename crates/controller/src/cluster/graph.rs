@@ -44,6 +44,17 @@ impl Cluster {
         CompiledModel { rules: model.rules.clone(), graph: model.graph.clone(), failing: self.failing_by(model) }
     }
 
+    /// Returns a sentence for the status if this node cannot decode all of the model in the cluster state.
+    pub(crate) fn undecoded_notice(&self) -> Option<String> {
+        let agreed = self.ledger.record()?.graph.as_ref()?;
+        // This node has accepted the file of that digest, so it understands everything that matters in the outline.
+        let error = agreed.error().filter(|_| agreed.source().digest != self.config.model.rules.digest())?;
+        Some(format!(
+            "This node cannot read part of the cluster's resources.crm ({error}), and ignores that part when it places and \
+             orders resources. Upgrade Hearth on this node."
+        ))
+    }
+
     /// Returns the entry that stores this node's graph, if it has one and the cluster state can hold it.
     pub(crate) fn graph_entry(&self, record: &Record) -> Option<Entry> {
         let source = &self.config.source;

@@ -94,10 +94,13 @@ impl View<'_> {
         if let Some(refusal) = self.cluster.any_refused_words(now).filter(|_| !is_explained) {
             headline.details.insert(0, format!("{refusal}."));
         }
-        match maintenance_notice(self.cluster) {
-            Some(notice) if headline.health == "ok" => Headline { health: "degraded", ..headline }.and(notice),
-            notice => headline.and(notice),
+        for notice in [maintenance_notice(self.cluster), self.cluster.undecoded_notice()].into_iter().flatten() {
+            if headline.health == "ok" {
+                headline.health = "degraded";
+            }
+            headline = headline.and(notice);
         }
+        headline
     }
 
     /// Returns the headline of a node that is not a working member of the cluster.

@@ -154,3 +154,19 @@ fn an_instance_that_is_found_at_boot_counts_only_if_the_other_one_is_really_runn
         assert_eq!(cluster.servers("db").is_empty(), !runs, "{rebooted:?}\n{}", cluster.story());
     }
 }
+
+/// Harm: a node ignores constraints that a newer release has written, and the status is healthy. Or it places nothing at all.
+#[test]
+fn an_outline_that_cannot_be_decoded_is_reported_and_does_not_halt_placement() {
+    let mut cluster = Cluster::laid_out(2, Vec::new(), |it| {
+        *it = layout("primitive db Dummy\nlocation l db 10: b\n", 2);
+        let source = &mut Arc::make_mut(&mut it.crm[0].config).source;
+        (source.text, source.digest) = (format!("{}affinity near db\n", source.text).into(), source.digest ^ 1);
+    });
+    cluster.start_all();
+    cluster.run_to(ms(20_000), "the first start", |it| it.runs(B, "db"));
+    cluster.run(ms(2000));
+    let status = cluster.status(A);
+    assert_eq!(status.health.as_str(), "degraded");
+    assert!(status.summary.contains("cannot read part of the cluster's resources.crm"), "{}", status.summary);
+}
