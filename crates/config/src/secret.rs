@@ -392,9 +392,14 @@ fn of_crm(text: &str) -> Vec<Range<usize>> {
             continue;
         }
         let (mut secret, structure) = (true, if names_it { 3 } else { 0 });
+        // The next position at which a set of parameters may have its score or begin its rule: `params 2: rule ...`.
+        let mut set_head = None;
         for (position, token) in definition.iter().enumerate() {
+            let is_score = |text: &str| text.strip_suffix(':').is_some_and(|number| number.parse::<i32>().is_ok());
             match token.text.to_ascii_lowercase().as_str() {
-                "params" | "param" | "parameters" => secret = true,
+                "params" | "param" | "parameters" => (secret, set_head) = (true, Some(position + 1)),
+                text if set_head == Some(position) && is_score(text) => set_head = Some(position + 1),
+                "rule" if set_head == Some(position) => {}
                 "op" | "operations" | "meta" => secret = false,
                 text if position < structure && !text.contains('=') => {}
                 _ if secret => {

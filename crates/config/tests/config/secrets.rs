@@ -59,6 +59,13 @@ fn what_is_no_password_is_shown() {
     }
 }
 
+/// Harm: the diagnostic reads "***s inside a resource are not supported", and points at stars.
+#[test]
+fn the_head_of_a_parameter_set_is_no_password() {
+    let text = "primitive a Dummy params 2: rule x=ab params 1: passwd= rule 3:";
+    assert_eq!(masked(FileKind::Crm, text), "primitive a Dummy params 2: rule x=** params 1: passwd= **** **");
+}
+
 /// Harm: a check passes its password as its tool expects it, and the status shows it.
 #[test]
 fn the_password_options_of_common_tools_are_known() {
