@@ -31,6 +31,7 @@ mod pondering;
 mod prevents;
 mod promoted;
 mod quorum;
+pub mod readiness;
 mod recovery;
 mod rest;
 mod restores;

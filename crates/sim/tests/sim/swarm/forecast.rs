@@ -180,7 +180,7 @@ fn the_forecast_for_crm_comes_true() {
     require_true_forecasts(30, with_crm);
 }
 
-/// Harm: only the standby knows that it cannot fence the owner. The attribute is a stored format, so its text is pinned here.
+/// Harm: only the standby knows that it cannot fence the owner.
 #[test]
 fn a_failing_fence_device_degrades_the_status_of_every_node() {
     let mut world = crm::new_world("primitive web Dummy\nlocation home web 10: b", 2, 1, true, None);
@@ -192,8 +192,7 @@ fn a_failing_fence_device_degrades_the_status_of_every_node() {
         assert_eq!(status.health, "degraded", "{}", status.summary);
         assert!(status.groups[0].risk().is_some_and(|loss| loss.node == "b" && !loss.is_configured));
     }
-    let record = world.site.machines[1].controller.as_ref().and_then(|it| it.record()).unwrap();
-    assert_eq!(record.attribute(&"a".into(), "cannot-fence"), Some("b: switch-b"));
+    crate::stories::readiness::assert_published(&world, 0, "cannot-fence");
 }
 
 /// In this seed, the standby has lost both cables and is heard only over the disk. It would not take over.
