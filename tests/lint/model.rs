@@ -74,3 +74,19 @@ fn one_function_falls_back_to_the_local_model() {
     let code = code(&read("crates/controller/src/cluster/graph.rs"));
     assert_eq!(code.matches("AgreedGraph::model").count() + code.matches(".model()").count(), 1);
 }
+
+/// Harm: a misspelled state compiles, and never matches.
+#[test]
+fn states_are_not_compared_with_strings() {
+    check(&[], |source| {
+        let is_compared = |(at, field): &(usize, &str)| {
+            let (before, after) =
+                (source.text[..*at].rsplit('\n').next().unwrap_or_default(), &source.text[at + field.len()..]);
+            let is_matched =
+                after.starts_with(".as_str()") && (before.contains("match ") || before.contains("matches!("));
+            is_matched || after.starts_with(" == \"") || after.starts_with(" != \"")
+        };
+        let fields = [".state", ".health"].into_iter().flat_map(|field| source.code.match_indices(field));
+        source.complain(fields.filter(is_compared).map(|(at, _)| at), "use a variant of the state's enum")
+    });
+}

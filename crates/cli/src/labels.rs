@@ -2,7 +2,10 @@
 
 use crate::page::Tone;
 use crate::planned::{is_in_maintenance, is_planned_degradation};
-use hearth_control::{FailureView, GroupHealth, GroupView, LinkView, NodeView, ResourceView, Status, TimelineEvent};
+use hearth_control::{
+    FailureView, GroupHealth, GroupView, Health, LinkState, LinkView, NodeState, NodeView, ResourceView, RunState,
+    Status, TimelineEvent,
+};
 
 /// A state in words, and how serious it is. [`Tone::Dim`] marks a state that is intended or that follows from another one.
 pub(crate) type Label = (Tone, String);
@@ -56,10 +59,10 @@ pub(crate) fn event_text(status: &Status, event: &TimelineEvent) -> String {
 
 /// Returns the headline for the whole cluster.
 pub(crate) fn cluster_label(status: &Status) -> (Tone, &'static str) {
-    match status.health.as_str() {
-        "ok" => (Tone::Good, "Healthy"),
+    match status.health {
+        Health::Ok => (Tone::Good, "Healthy"),
         _ if is_planned_degradation(status) => (Tone::Warn, "Planned work"),
-        "degraded" => (Tone::Warn, "Degraded"),
+        Health::Degraded => (Tone::Warn, "Degraded"),
         _ => (Tone::Bad, "Failed"),
     }
 }
@@ -67,15 +70,15 @@ pub(crate) fn cluster_label(status: &Status) -> (Tone, &'static str) {
 /// Returns a label such as `running on web1`.
 pub(crate) fn group_label(status: &Status, group: &GroupView) -> Label {
     let on_node = group.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
-    let is_partial = || members(status, group).any(|it| it.state != "started");
-    let (tone, text) = match (group.health, group.state.as_str()) {
+    let is_partial = || members(status, group).any(|it| it.state != RunState::Started);
+    let (tone, text) = match (group.health, &group.state) {
         (Some(GroupHealth::Disabled), _) => (Tone::Dim, "disabled".to_owned()),
         (Some(GroupHealth::Spare), _) => (Tone::Dim, "not needed".to_owned()),
-        (_, "started") if is_partial() => (Tone::Warn, format!("partly running{on_node}")),
-        (_, "started") => (Tone::Good, format!("running{on_node}")),
-        (_, state @ ("starting" | "stopping")) => (Tone::Warn, format!("{state}{on_node}")),
+        (_, RunState::Started) if is_partial() => (Tone::Warn, format!("partly running{on_node}")),
+        (_, RunState::Started) => (Tone::Good, format!("running{on_node}")),
+        (_, state @ (RunState::Starting | RunState::Stopping)) => (Tone::Warn, format!("{state}{on_node}")),
         (Some(GroupHealth::Changing), _) => (Tone::Warn, "waiting to start".to_owned()),
-        (_, "stopped") => (Tone::Bad, "not running".to_owned()),
+        (_, RunState::Stopped) => (Tone::Bad, "not running".to_owned()),
         (_, state) => (Tone::Bad, format!("{state}{on_node}")),
     };
     match group.health {
@@ -97,13 +100,13 @@ pub(crate) fn failures<'a>(status: &'a Status, resource: &'a ResourceView) -> im
 
 /// Returns the state of a resource. Of the stopped members of a group, only one that has failed stands out.
 pub(crate) fn resource_label(status: &Status, resource: &ResourceView) -> Label {
-    let (tone, text) = match resource.state.as_str() {
-        "started" => (Tone::Good, "running"),
-        "stopped" if resource.disabled => (Tone::Dim, "disabled"),
-        "stopped" if failures(status, resource).next().is_some() => (Tone::Bad, "failed"),
-        "stopped" => (Tone::Dim, "stopped"),
-        state @ ("starting" | "stopping" | "unknown") => (Tone::Warn, state),
-        state => (Tone::Bad, state),
+    let (tone, text) = match &resource.state {
+        RunState::Started => (Tone::Good, "running"),
+        RunState::Stopped if resource.disabled => (Tone::Dim, "disabled"),
+        RunState::Stopped if failures(status, resource).next().is_some() => (Tone::Bad, "failed"),
+        RunState::Stopped => (Tone::Dim, "stopped"),
+        state @ (RunState::Starting | RunState::Stopping | RunState::Unknown) => (Tone::Warn, state.as_str()),
+        state => (Tone::Bad, state.as_str()),
     };
     (tone, text.to_owned())
 }
@@ -116,17 +119,17 @@ pub(crate) fn failure_text(failure: &FailureView) -> String {
 
 /// Returns a label such as `online` or `in standby`.
 pub(crate) fn node_label(status: &Status, node: &NodeView) -> Label {
-    let (tone, text) = match node.state.as_str() {
+    let (tone, text) = match node.state {
         _ if node.unclean => (Tone::Bad, "unclean, may still be running resources"),
-        "leaving" if !node.shut_down => (Tone::Warn, "shutting down"),
+        NodeState::Leaving if !node.shut_down => (Tone::Warn, "shutting down"),
         _ if node.cannot_write => (Tone::Bad, "cannot write its state"),
         _ if node.online && node.quarantined => (Tone::Warn, "in quarantine"),
         _ if node.online && node.standby => (Tone::Warn, "in standby"),
         _ if node.online => (Tone::Good, "online"),
-        "init" | "up" | "active" => (Tone::Warn, "not a member"),
+        NodeState::Init | NodeState::Up | NodeState::Active => (Tone::Warn, "not a member"),
         _ if node.shut_down => (Tone::Dim, "shut down"),
-        "never-seen" => (Tone::Bad, "not seen yet"),
-        "one-way" => (Tone::Bad, "not receiving our heartbeats"),
+        NodeState::NeverSeen => (Tone::Bad, "not seen yet"),
+        NodeState::OneWay => (Tone::Bad, "not receiving our heartbeats"),
         _ => (Tone::Bad, "offline"),
     };
     match status.maintenance.iter().any(|it| it.of == node.name) {
@@ -137,7 +140,7 @@ pub(crate) fn node_label(status: &Status, node: &NodeView) -> Label {
 
 /// Returns the state of a heartbeat path to a node, such as `up, 0.2 ms`.
 pub(crate) fn link_label(node: &NodeView, link: &LinkView) -> Label {
-    let is_up = link.state == "up";
+    let is_up = link.state == LinkState::Up;
     let mut text = if is_up { "up" } else { "down" }.to_owned();
     if let Some(round_trip_us) = link.rtt_us.filter(|_| is_up) {
         text += &format!(", {:.1} ms", round_trip_us as f64 / 1e3);

@@ -6,7 +6,7 @@ use crate::page::{Look, Page, Tone, write_out};
 use crate::table::{self, Cell};
 use crate::trouble::{Exit, Trouble};
 use clap::Args;
-use hearth_control::{GroupHealth, GroupView, ServedView, Status};
+use hearth_control::{GroupHealth, GroupView, RunState, ServedView, Status};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -47,19 +47,19 @@ pub(crate) fn run(socket: &Path, options: &ListOptions, look: &Look) -> Result<E
 /// Returns the groups, without the clone instances that are not needed.
 fn rows(status: &Status) -> Vec<Row<'_>> {
     let served: BTreeMap<&str, &ServedView> = status.served.iter().map(|it| (it.group.as_str(), it)).collect();
-    let groups_with = |state: &str| -> BTreeSet<&str> {
+    let groups_with = |state: RunState| -> BTreeSet<&str> {
         status.resources.iter().filter(|it| it.state == state).map(|it| it.group.as_str()).collect()
     };
-    let (partly_running, unknown) = (groups_with("started"), groups_with("unknown"));
+    let (partly_running, unknown) = (groups_with(RunState::Started), groups_with(RunState::Unknown));
     let shown = status.groups.iter().filter(|group| group.health != Some(GroupHealth::Spare));
     let rows = shown.map(|group| {
-        let state = match (group.state.as_str(), group.health) {
+        let state = match (&group.state, group.health) {
             (_, Some(GroupHealth::Unmanaged)) => "unmanaged",
             (_, Some(GroupHealth::Disabled)) => "disabled",
-            ("started", _) => "running",
-            ("blocked", _) if unknown.contains(&*group.id) => "unknown",
-            ("failed" | "stopped", _) if partly_running.contains(&*group.id) => "partial",
-            (state, _) => state,
+            (RunState::Started, _) => "running",
+            (RunState::Blocked, _) if unknown.contains(&*group.id) => "unknown",
+            (RunState::Failed | RunState::Stopped, _) if partly_running.contains(&*group.id) => "partial",
+            (state, _) => state.as_str(),
         };
         let since = |served: &&ServedView| {
             served.outages.first().map_or(served.since_ms, |last| last.from_ms + last.took_ms.unwrap_or(0))
@@ -72,7 +72,7 @@ fn rows(status: &Status) -> Vec<Row<'_>> {
 impl Row<'_> {
     /// Returns the nodes that could take over, or `None` if that is unknown or does not apply.
     fn standbys(&self) -> Option<&[String]> {
-        self.group.standbys.as_deref().filter(|_| self.group.state == "started")
+        self.group.standbys.as_deref().filter(|_| self.group.state == RunState::Started)
     }
 
     /// Returns true if another node could run the group, but the configuration leaves the failover to an operator.

@@ -8,7 +8,7 @@ use crate::connection::{Connection, Heard, PATIENCE, closed, misplaced, said};
 use crate::lvs::run_folder;
 use crate::page::{Look, clean, write_out};
 use crate::trouble::{Exit, Trouble};
-use hearth_control::{BalanceRequest, NodeView, Reply, Request, ResourceAction, Which};
+use hearth_control::{BalanceRequest, NodeView, Reply, Request, ResourceAction, RunState, Which};
 use hearth_runtime::director::ask_all;
 use std::io::BufRead;
 use std::path::Path;
@@ -192,8 +192,10 @@ fn order(socket: &Path, request: &Request, within: Duration) -> Result<Exit, Tro
     );
     if has_moved && let Ok(status) = crate::status::fetch(socket, PATIENCE) {
         // A group whose members are all running is still starting while its provider or load balancer sends it no clients.
-        let starting = status.groups.iter().filter(|group| group.state == "starting");
-        for group in starting.filter(|group| crate::labels::members(&status, group).all(|it| it.state == "started")) {
+        let starting = status.groups.iter().filter(|group| group.state == RunState::Starting);
+        for group in
+            starting.filter(|group| crate::labels::members(&status, group).all(|it| it.state == RunState::Started))
+        {
             write_out(&format!("{}. `hearth status` shows when clients can reach it.\n", clean(&group.reason)))?;
         }
     }

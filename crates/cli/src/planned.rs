@@ -2,7 +2,7 @@
 //!
 //! A state counts as planned only if a command explains it and no fault does.
 
-use hearth_control::{GroupHealth, GroupView, NodeView, Status};
+use hearth_control::{GroupHealth, GroupView, Health, LinkState, NodeState, NodeView, RunState, Status};
 
 /// A fault that is seen this long before an outage begins may still be its cause.
 const LEAD_MS: u64 = 60_000;
@@ -15,13 +15,14 @@ pub(crate) fn is_in_maintenance(status: &Status, group: &GroupView) -> bool {
 /// Returns true if the group is not running because it is disabled, is in maintenance, has no node left that is in service,
 /// or is being moved or restarted without a fault.
 pub(crate) fn is_planned_downtime(status: &Status, group: &GroupView) -> bool {
-    if group.state == "started" {
+    if group.state == RunState::Started {
         return false;
     }
-    let is_out_of_service = |node: &NodeView| node.standby || node.shut_down || node.witness || node.state == "leaving";
+    let is_out_of_service =
+        |node: &NodeView| node.standby || node.shut_down || node.witness || node.state == NodeState::Leaving;
     !group.is_wanted()
         || is_in_maintenance(status, group)
-        || (group.state != "blocked" && status.nodes.iter().all(is_out_of_service))
+        || (group.state != RunState::Blocked && status.nodes.iter().all(is_out_of_service))
         || (group.health == Some(GroupHealth::Changing) && !has_recent_fault(status, group))
 }
 
@@ -34,7 +35,7 @@ pub(crate) fn is_planned_degradation(status: &Status) -> bool {
         || !status.failures.is_empty()
         || status.nodes.iter().any(|node| is_faulty(status, node))
         || status.groups.iter().any(|group| group.is_down() && !is_planned_downtime(status, group));
-    status.health != "ok" && has_command && !has_fault
+    status.health != Health::Ok && has_command && !has_fault
 }
 
 fn is_faulty(status: &Status, node: &NodeView) -> bool {
@@ -43,7 +44,7 @@ fn is_faulty(status: &Status, node: &NodeView) -> bool {
     }
     // A direct cable has no link while the peer is switched off.
     let is_alone = status.nodes.iter().all(|other| other.local || other.shut_down);
-    node.quarantined || is_hindered(node) || (!is_alone && node.links.iter().any(|link| link.state != "up"))
+    node.quarantined || is_hindered(node) || (!is_alone && node.links.iter().any(|link| link.state != LinkState::Up))
 }
 
 /// Returns true if a node that is in service cannot run some resource, or has lost a ping node.
@@ -57,7 +58,7 @@ fn is_hindered(node: &NodeView) -> bool {
 
 /// Returns true if resources are waiting although no operation is in progress, as when another host is using an address.
 fn is_stalled(status: &Status) -> bool {
-    let mut changing = status.resources.iter().filter(|it| matches!(it.state.as_str(), "starting" | "stopping"));
+    let mut changing = status.resources.iter().filter(|it| matches!(it.state, RunState::Starting | RunState::Stopping));
     !status.waiting.is_empty() && changing.all(|resource| status.waiting.iter().any(|it| it.resource == resource.id))
 }
 

@@ -7,7 +7,7 @@ use crate::remote::fleet;
 use crate::trouble::{Exit, Trouble};
 use crate::view::{Part, directors, status_text};
 use clap::Args;
-use hearth_control::{Reply, Request, Status};
+use hearth_control::{Health, Reply, Request, Status};
 use hearth_runtime::director::views;
 use std::path::{Path, PathBuf};
 
@@ -98,9 +98,9 @@ fn shown(status: &Status, options: &StatusOptions, look: &Look) -> Result<String
 }
 
 fn health_exit(status: &Status) -> Exit {
-    match status.health.as_str() {
-        "ok" => Exit::Done,
-        "degraded" => Exit::False,
+    match status.health {
+        Health::Ok => Exit::Done,
+        Health::Degraded => Exit::False,
         // A health that this version does not know is not taken for a good one.
         _ => Exit::Error,
     }

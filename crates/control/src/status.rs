@@ -4,6 +4,7 @@ mod attribute;
 mod counters;
 mod group;
 mod internal;
+mod states;
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -13,6 +14,7 @@ pub use attribute::*;
 pub use counters::*;
 pub use group::{GroupHealth, LossView};
 pub use internal::InternalStatus;
+pub use states::{Health, LinkState, NodeState, RunState};
 
 /// Everything that a status command shows. The first thing to look at is `summary`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -21,8 +23,8 @@ pub struct Status {
     pub schema: u32,
     /// Line 1 of `hearth status`: whether clients are served, what happened, and what to do.
     pub summary: String,
-    /// `ok`, `degraded` (runs, but one fault away from an outage) or `failed` (something that should run does not).
-    pub health: String,
+    /// The health of the cluster.
+    pub health: Health,
     /// Line 2 of `hearth status`: whether the groups would survive the loss of a node, and the remaining risk (R-PAIR-4).
     pub protection: String,
     /// Who answers.
@@ -220,8 +222,8 @@ pub struct LastChange {
 pub struct NodeView {
     /// Name.
     pub name: String,
-    /// `init`, `up`, `active`, `leaving`, `dead`, `one-way`, `never-seen`.
-    pub state: String,
+    /// Its state.
+    pub state: NodeState,
     /// Whether it takes part.
     pub online: bool,
     /// What it ran may still be active there, or it reported a heal that is not confirmed.
@@ -266,8 +268,8 @@ pub struct NodeView {
 pub struct LinkView {
     /// `eth0 ucast 10.0.0.2`, `ttyS0 serial` ...
     pub name: String,
-    /// `up` or `dead`.
-    pub state: String,
+    /// Its state.
+    pub state: LinkState,
     /// Lost packets of the last thousand, in thousandths.
     pub loss_permille: u32,
     /// Round trip in microseconds, none until known.
@@ -283,8 +285,8 @@ pub struct LinkView {
 pub struct GroupView {
     /// Name.
     pub id: String,
-    /// `started`, `starting`, `stopping`, `stopped`, `failed`, `blocked`.
-    pub state: String,
+    /// Its state.
+    pub state: RunState,
     /// Where.
     pub node: Option<String>,
     /// Nodes in order of preference.
@@ -317,8 +319,8 @@ pub struct ResourceView {
     pub id: String,
     /// `native:IPaddr`, `heartbeat:MailTo`, `lsb:apache2`.
     pub agent: String,
-    /// `started`, `starting`, `stopping`, `stopped`, `failed`, `blocked`, `unknown`.
-    pub state: String,
+    /// Its state.
+    pub state: RunState,
     /// Where it runs, or may be active.
     pub node: Option<String>,
     /// All nodes on which the record says that it may be active.

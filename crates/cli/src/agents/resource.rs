@@ -2,7 +2,7 @@
 
 use super::options::{Given, Known, Value};
 use super::{Answer, NO_SUCH, configured, node_option, set, status, usage};
-use hearth_control::{AttributeOf, ResourceView, Status};
+use hearth_control::{AttributeOf, ResourceView, RunState, Status};
 use hearth_types::{Instance, meta_variable};
 use std::path::Path;
 use std::time::Duration;
@@ -108,7 +108,7 @@ fn selected<'a>(given: &'a Given, status: &'a Status) -> Result<(&'a str, Vec<&'
 }
 
 fn locate(given: &Given, name: &str, instances: &[&ResourceView]) -> String {
-    let running = || instances.iter().filter(|it| it.state == "started");
+    let running = || instances.iter().filter(|it| it.state == RunState::Started);
     let mut nodes: Vec<&String> = Vec::new();
     for node in running().filter_map(|it| it.node.as_ref()) {
         if !nodes.contains(&node) {
@@ -137,10 +137,10 @@ fn operations(given: &Given, status: &Status) -> Answer {
         let (name, instance) = Instance::split(&resource.id);
         let (role, start, stop) =
             if instance.is_promoted() { ("Promoted", "promote", "demote") } else { ("Started", "start", "stop") };
-        let (action, state) = match resource.state.as_str() {
-            "started" => (start, "complete"),
-            "starting" => (start, "pending"),
-            "stopping" => (stop, "pending"),
+        let (action, state) = match resource.state {
+            RunState::Started => (start, "complete"),
+            RunState::Starting => (start, "pending"),
+            RunState::Stopping => (stop, "pending"),
             _ => return None,
         };
         Some(format!("{name}\t({}):\t {role}: {name}_{action}_0 (node={on}): {state}\n", resource.agent))

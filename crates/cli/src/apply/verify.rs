@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, poll};
 use crate::connection::{PATIENCE, ask};
 use crate::trouble::Trouble;
-use hearth_control::{GroupHealth, GroupView, Request, Status};
+use hearth_control::{GroupHealth, GroupView, Request, RunState, Status};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -27,7 +27,7 @@ pub(super) fn verify(
     planned: &BTreeSet<String>,
     timeout: Duration,
 ) -> Result<Outcome, Trouble> {
-    let running: Vec<&GroupView> = earlier.groups.iter().filter(|group| group.state == "started").collect();
+    let running: Vec<&GroupView> = earlier.groups.iter().filter(|group| group.state == RunState::Started).collect();
     let was_running = |group: &GroupView| running.iter().any(|old| group.succeeds(old));
     let mut down_since = None;
     let settled = poll(timeout, || {

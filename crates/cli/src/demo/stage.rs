@@ -2,7 +2,7 @@
 
 use super::outcome::Outcome;
 use anyhow::Context;
-use hearth_control::{Reply, Request};
+use hearth_control::{Reply, Request, RunState};
 use hearth_lab::{
     Client, Cluster, Files, Helper, Lab, Observer, Owners, Programs, StallMeter, Verdict, judge, millis, now,
     wait_until,
@@ -185,7 +185,7 @@ impl Stage {
                             && status
                                 .groups
                                 .iter()
-                                .all(|group| group.state == "started" && group.node.as_deref() == Some(owner))
+                                .all(|group| group.state == RunState::Started && group.node.as_deref() == Some(owner))
                     }
                     Err(error) => {
                         last = format!("{error:#}");

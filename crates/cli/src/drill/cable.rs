@@ -7,7 +7,7 @@ use crate::remote::{Host, quoted};
 use crate::status::fetch;
 use crate::trouble::{Exit, Trouble};
 use clap::Args;
-use hearth_control::{GroupView, Status};
+use hearth_control::{GroupView, Health, LinkState, Status};
 use hearth_runtime::{Cut, Snapshot, is_a_daemons};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -33,7 +33,7 @@ pub(crate) fn withdraw(socket: &Path, options: &WithdrawOptions) -> Result<Exit,
         return Err(refused(text).help("pull the cable, or disable its switch port"));
     }
     let status = fetch(socket, PATIENCE)?;
-    if status.health != "ok" {
+    if status.health != Health::Ok {
         return Err(refused(format!("the cluster is not healthy: {}", status.summary)));
     }
     let network = Snapshot::read().map_err(|error| refused(format!("cannot list the network interfaces: {error}")))?;
@@ -72,7 +72,7 @@ fn spared(status: &Status, network: &Snapshot, interface: &str) -> Result<(), St
             })
     };
     for node in status.nodes.iter().filter(|node| !node.local) {
-        let mut paths = node.links.iter().filter(|path| path.state == "up");
+        let mut paths = node.links.iter().filter(|path| path.state == LinkState::Up);
         if !paths.any(|path| path.name.split(' ').next().is_some_and(is_other)) {
             return Err(format!(
                 "{interface} is the only heartbeat path to {}, so that node would take over",
@@ -154,7 +154,7 @@ impl Drill<'_> {
 
     pub(super) fn heals(&self) -> Result<(), String> {
         let begin = Instant::now();
-        while !fetch(self.socket, PATIENCE).is_ok_and(|status| status.health == "ok") {
+        while !fetch(self.socket, PATIENCE).is_ok_and(|status| status.health == Health::Ok) {
             if begin.elapsed() > SETTLE {
                 return Err(format!("the cluster is still not healthy after {} s", SETTLE.as_secs()));
             }

@@ -5,7 +5,7 @@ use crate::connection::PATIENCE;
 use crate::page::clean;
 use crate::status::fetch;
 use crate::trouble::{Exit, Trouble};
-use hearth_control::{FenceView, NodeView, Request, Status};
+use hearth_control::{FenceView, Health, NodeView, Request, Status};
 use std::time::{Duration, Instant};
 
 /// Large machines count their memory for a quarter of an hour before they boot.
@@ -68,7 +68,7 @@ impl Drill<'_> {
                 return Err("skipped because an earlier step failed".to_owned());
             }
             let before = self.status()?;
-            if before.health != "ok" {
+            if before.health != Health::Ok {
                 return Err(format!("skipped: {}", before.summary));
             }
             Standby::of(&before, name).map_err(|trouble| format!("skipped: {}", trouble.text))?;

@@ -16,7 +16,7 @@ use cable::Cable;
 use clap::Args;
 use felt::Client;
 use fence::Standby;
-use hearth_control::{GroupView, Reply, Request, Status, Which};
+use hearth_control::{GroupView, Health, Reply, Request, Status, Which};
 use interrupt::Interrupt;
 use serde_json::{Value, json};
 use std::io::{BufRead, Write};
@@ -91,7 +91,7 @@ struct Outcome {
 /// Looks, asks, does it, puts everything back, and judges.
 pub(crate) fn run(socket: &Path, options: &DrillOptions, look: &Look) -> Result<Exit, Trouble> {
     let status = fetch(socket, PATIENCE)?;
-    if status.health != "ok" {
+    if status.health != Health::Ok {
         let text = format!("cannot start a drill while the cluster is not healthy: {}", status.summary);
         return Err(
             Trouble::new(Exit::Error, text).help("fix the problem that `hearth status` reports, then repeat the drill")
@@ -257,7 +257,7 @@ impl Drill<'_> {
                 let status = fetch(self.socket, PATIENCE);
                 // Clients elsewhere feel it when that takes longer than the lease; the address answers its own node all the same.
                 away = away.or(status.is_ok().then(|| begin.elapsed()));
-                if status.is_ok_and(|status| status.health == "ok") {
+                if status.is_ok_and(|status| status.health == Health::Ok) {
                     return Ok(());
                 }
                 if begin.elapsed() > SETTLE {

@@ -18,7 +18,7 @@ pub(crate) use node::serve;
 use crate::page::{clean, write_out};
 use crate::trouble::{Exit, Trouble};
 use clap::Args;
-use hearth_control::{GroupHealth, Status};
+use hearth_control::{GroupHealth, Health, Status};
 use protocol::{Manager, Request, Response, Step};
 use session::{Nodes, unexpected};
 use std::collections::BTreeSet;
@@ -124,7 +124,7 @@ fn migrate(nodes: &mut Nodes, from: Manager, is_resumed: bool, options: &Migrate
     let status = switch(nodes, from)
         .map_err(|trouble| trouble.help("run the same command again to finish, or add --undo to go back"))?;
     write_out(&format!("Hearth has taken over from {from} on {}.\n{}\n", nodes.names(), clean(&status.summary)))?;
-    Ok(if status.health == "failed" { Exit::Error } else { Exit::Done })
+    Ok(if status.health == Health::Failed { Exit::Error } else { Exit::Done })
 }
 
 fn switch(nodes: &mut Nodes, from: Manager) -> Result<Box<Status>, Trouble> {
@@ -147,7 +147,7 @@ fn switch(nodes: &mut Nodes, from: Manager) -> Result<Box<Status>, Trouble> {
         };
         // Probes and the adoption itself look like a failure for a moment.
         let is_late = began.elapsed() >= ADOPTED_WITHIN;
-        match statuses.iter().find(|it| !is_settled(it) || (it.health == "failed" && !is_late)) {
+        match statuses.iter().find(|it| !is_settled(it) || (it.health == Health::Failed && !is_late)) {
             None => break,
             Some(waiting) if is_late => {
                 return Err(Trouble::new(Exit::Error, format!("{}: {}", waiting.local, waiting.summary)));

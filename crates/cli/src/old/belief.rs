@@ -1,6 +1,6 @@
 //! The status in Heartbeat's words.
 
-use hearth_control::{GroupView, LinkView, NodeView, PingView, Status};
+use hearth_control::{GroupView, LinkState, LinkView, NodeState, NodeView, PingView, RunState, Status};
 
 /// A node as `cl_status` knows it: a machine, or a ping node or group.
 #[derive(Clone, Copy, Debug)]
@@ -41,10 +41,10 @@ impl<'a> Named<'a> {
         match self {
             Named::Ping(PingView { reached: true, .. }) => "ping",
             Named::Ping(_) => "dead",
-            Named::Normal(node) => match node.state.as_str() {
-                "active" => "active",
-                "up" | "leaving" | "one-way" => "up",
-                "init" | "never-seen" => "init",
+            Named::Normal(node) => match node.state {
+                NodeState::Active => "active",
+                NodeState::Up | NodeState::Leaving | NodeState::OneWay => "up",
+                NodeState::Init | NodeState::NeverSeen => "init",
                 _ => "dead",
             },
         }
@@ -60,7 +60,7 @@ impl<'a> Named<'a> {
             Named::Normal(node) => node,
         };
         for link in &view.links {
-            let state = if link.state == "up" { "up" } else { "dead" };
+            let state = if link.state == LinkState::Up { "up" } else { "dead" };
             match links.iter_mut().find(|(name, _)| *name == interface(link)) {
                 None => links.push((interface(link), state)),
                 Some((_, known)) if state == "up" => *known = state,
@@ -78,10 +78,10 @@ fn interface(link: &LinkView) -> &str {
 /// What this node holds: `none`, `local`, `foreign`, `all`, or `transition` while something moves. Unlike Heartbeat's it
 /// is what runs, not what is intended.
 pub(crate) fn holding(status: &Status) -> &'static str {
-    if status.groups.iter().any(|group| matches!(group.state.as_str(), "starting" | "stopping")) {
+    if status.groups.iter().any(|group| matches!(group.state, RunState::Starting | RunState::Stopping)) {
         return "transition";
     }
-    let here = |group: &&GroupView| group.node.as_ref() == Some(&status.local) && group.state == "started";
+    let here = |group: &&GroupView| group.node.as_ref() == Some(&status.local) && group.state == RunState::Started;
     let own = |group: &&GroupView| group.preferred.first() == Some(&status.local);
     let local = status.groups.iter().filter(here).any(|group| own(&group));
     let foreign = status.groups.iter().filter(here).any(|group| !own(&group));

@@ -2,7 +2,7 @@
 
 use super::xml::{Xml, time, yes};
 use crate::agents::number;
-use hearth_control::{AttributeOf, AttributeView, GroupView, NodeView, ResourceView, Status};
+use hearth_control::{AttributeOf, AttributeView, GroupView, NodeState, NodeView, ResourceView, RunState, Status};
 use hearth_types::Instance;
 
 /// Pacemaker's number for failures without a limit.
@@ -70,7 +70,7 @@ pub(super) fn xml(status: &Status, by_node: bool, request: Option<&str>) -> Stri
 
 fn summary(xml: &mut Xml, status: &Status) {
     let changed = time(status.last_change.as_ref().map_or(0, |change| change.wall_ms));
-    let blocked = status.resources.iter().filter(|resource| resource.state == "blocked").count().to_string();
+    let blocked = status.resources.iter().filter(|resource| resource.state == RunState::Blocked).count().to_string();
     let dc = status.dc.as_deref().unwrap_or_default();
     xml.open("summary", &[]);
     xml.empty("stack", &[("type", "hearth")]);
@@ -111,9 +111,9 @@ fn machine(xml: &mut Xml, status: &Status, node: &NodeView, stays_open: bool) {
         ("standby", yes(node.standby)),
         ("standby_onfail", "false"),
         ("maintenance", yes(rests(status, &[&node.name]))),
-        ("pending", yes(matches!(node.state.as_str(), "init" | "up"))),
+        ("pending", yes(matches!(node.state, NodeState::Init | NodeState::Up))),
         ("unclean", yes(node.unclean)),
-        ("shutdown", yes(node.state == "leaving")),
+        ("shutdown", yes(node.state == NodeState::Leaving)),
         ("expected_up", yes(node.online)),
         ("is_dc", yes(status.dc.as_ref() == Some(&node.name))),
         ("resources_running", &running),
@@ -183,17 +183,18 @@ fn role(status: &Status, resource: &ResourceView) -> Option<&'static str> {
     let is_role = |it: &&ResourceView| matches!(Instance::split(&it.id), (of, Instance::Promoted(_)) if of == name);
     let mut rights = status.resources.iter().filter(is_role).peekable();
     rights.peek()?;
-    let has_it =
-        |it: &ResourceView| it.node == resource.node && it.state == "started" && cloned(status, it) == Some(clone);
+    let has_it = |it: &ResourceView| {
+        it.node == resource.node && it.state == RunState::Started && cloned(status, it) == Some(clone)
+    };
     Some(if rights.any(has_it) { "Promoted" } else { "Unpromoted" })
 }
 
 fn one(xml: &mut Xml, status: &Status, resource: &ResourceView) {
     let id = if cloned(status, resource).is_some() { Instance::split(&resource.id).0 } else { &resource.id };
-    let role = match resource.state.as_str() {
-        "started" => role(status, resource).unwrap_or("Started"),
-        "starting" => "Starting",
-        "stopping" => "Stopping",
+    let role = match resource.state {
+        RunState::Started => role(status, resource).unwrap_or("Started"),
+        RunState::Starting => "Starting",
+        RunState::Stopping => "Stopping",
         _ => "Stopped",
     };
     let nodes = if resource.node.is_some() { resource.may_be_active.len().max(1) } else { 0 };
@@ -203,11 +204,11 @@ fn one(xml: &mut Xml, status: &Status, resource: &ResourceView) {
             ("id", id),
             ("resource_agent", &resource.agent),
             ("role", role),
-            ("active", yes(resource.state == "started")),
+            ("active", yes(resource.state == RunState::Started)),
             ("orphaned", "false"),
-            ("blocked", yes(resource.state == "blocked")),
+            ("blocked", yes(resource.state == RunState::Blocked)),
             ("managed", yes(!rests(status, &[&resource.group, resource.node.as_deref().unwrap_or_default()]))),
-            ("failed", yes(resource.state == "failed")),
+            ("failed", yes(resource.state == RunState::Failed)),
             ("failure_ignored", "false"),
             ("nodes_running_on", &nodes.to_string()),
         ],

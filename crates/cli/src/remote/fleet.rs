@@ -3,7 +3,7 @@
 use super::{Host, OPTIONS, ssh};
 use crate::page::{Look, Page, Tone, write_out};
 use crate::trouble::{Exit, Trouble};
-use hearth_control::Status;
+use hearth_control::{Health, Status};
 use hearth_runtime::files::read_text;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -24,7 +24,7 @@ struct Row {
     /// Who answered.
     host: String,
     /// `unknown`: nobody did.
-    health: String,
+    health: Health,
     summary: String,
 }
 
@@ -49,11 +49,11 @@ pub(crate) fn run(file: Option<&Path>, json: bool, exit_code: bool, look: &Look)
 }
 
 /// The worse, the lower. Who does not answer may have failed.
-fn rank(health: &str) -> u8 {
+fn rank(health: &Health) -> u8 {
     match health {
-        "ok" => 3,
-        "degraded" => 2,
-        "failed" => 0,
+        Health::Ok => 3,
+        Health::Degraded => 2,
+        Health::Failed => 0,
         _ => 1,
     }
 }

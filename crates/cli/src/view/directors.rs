@@ -3,7 +3,7 @@
 
 use super::Part;
 use crate::page::{Page, Tone};
-use hearth_control::{BalanceView, RealState, RealView, Status, VirtualView};
+use hearth_control::{BalanceView, Health, RealState, RealView, Status, VirtualView};
 use hearth_runtime::director::listing::said;
 
 /// Adds what the directors of this machine know, and says first what is wrong there unless something worse is.
@@ -15,12 +15,11 @@ pub(crate) fn join(status: &mut Status, directors: Vec<BalanceView>) {
     // Of several the worst one counts, and the first of equals.
     wrong.sort_by_key(|(is_lost, _)| !is_lost);
     let Some((is_lost, text)) = wrong.into_iter().next() else { return };
-    let rank = |health: &str| ["ok", "degraded", "failed"].iter().position(|known| *known == health).unwrap_or(2);
-    let health = if is_lost { "failed" } else { "degraded" };
-    if rank(health) > rank(&status.health) {
+    let health = if is_lost { Health::Failed } else { Health::Degraded };
+    if status.health == Health::Ok || (is_lost && status.health == Health::Degraded) {
         // While clients are still served, line 1 keeps saying so first.
         status.summary = if is_lost { text } else { format!("{} {text}", status.summary) };
-        status.health = health.into();
+        status.health = health;
     }
 }
 

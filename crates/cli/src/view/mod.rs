@@ -11,7 +11,7 @@ pub(crate) use served::{Window, percent};
 
 use crate::clock;
 use crate::page::{Look, Page, Tone};
-use hearth_control::{GroupView, Status};
+use hearth_control::{GroupView, Health, Status};
 use hearth_types::lookup::{Match, closest};
 use std::net::IpAddr;
 
@@ -27,9 +27,9 @@ pub(crate) enum Part {
 /// The status as text; the first line is what matters most, the second is the forecast (R-PAIR-4).
 pub(crate) fn status_text(status: &Status, part: Part, look: &Look) -> String {
     let mut page = Page::new(look);
-    let tone = match status.health.as_str() {
-        "ok" => Tone::Good,
-        "degraded" => Tone::Warn,
+    let tone = match status.health {
+        Health::Ok => Tone::Good,
+        Health::Degraded => Tone::Warn,
         _ => Tone::Bad,
     };
     page.line(tone, &status.summary);

@@ -3,7 +3,7 @@
 use super::Part;
 use crate::clock;
 use crate::page::{Page, Tone};
-use hearth_control::{LinkView, NodeView, Status};
+use hearth_control::{LinkState, LinkView, NodeState, NodeView, Status};
 
 /// Nodes that are not as they should be one by one, then `Online` and `OFFLINE` as lists, then what is wrong with them.
 pub(crate) fn list(page: &mut Page, status: &Status, part: Part) {
@@ -34,12 +34,12 @@ pub(crate) fn list(page: &mut Page, status: &Status, part: Part) {
 
 /// How a node is shown that belongs into neither list.
 fn apart(node: &NodeView) -> Option<(Tone, String)> {
-    match (node.unclean, node.online, node.state.as_str()) {
+    match (node.unclean, node.online, &node.state) {
         (true, false, _) => Some((Tone::Bad, "UNCLEAN (offline)".to_owned())),
         (true, true, _) => Some((Tone::Bad, "UNCLEAN (online)".to_owned())),
-        (false, true, "active") if node.standby => Some((Tone::Warn, "standby".to_owned())),
+        (false, true, NodeState::Active) if node.standby => Some((Tone::Warn, "standby".to_owned())),
         (false, false, _) if node.standby => Some((Tone::Bad, "OFFLINE (standby)".to_owned())),
-        (false, true, "active") | (false, false, "dead") => None,
+        (false, true, NodeState::Active) | (false, false, NodeState::Dead) => None,
         (false, true, state) => Some((Tone::Warn, format!("online ({state})"))),
         (false, false, state) => Some((Tone::Warn, format!("OFFLINE ({state})"))),
     }
@@ -82,11 +82,11 @@ fn details(node: &NodeView) -> Vec<String> {
 const NOTABLE_LOSS: u32 = 10;
 
 fn link_trouble(link: &LinkView) -> Option<String> {
-    match (&link.trouble, link.state.as_str(), link.loss_permille) {
+    match (&link.trouble, &link.state, link.loss_permille) {
         (Some(trouble), state, _) => Some(format!("{state}, {trouble}")),
-        (None, "up", loss) if loss < NOTABLE_LOSS => None,
-        (None, "up", loss) => Some(format!("up, {}.{} % packet loss", loss / 10, loss % 10)),
-        (None, state, _) => Some(state.to_owned()),
+        (None, LinkState::Up, loss) if loss < NOTABLE_LOSS => None,
+        (None, LinkState::Up, loss) => Some(format!("up, {}.{} % packet loss", loss / 10, loss % 10)),
+        (None, state, _) => Some(state.to_string()),
     }
 }
 

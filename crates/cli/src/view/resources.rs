@@ -2,7 +2,7 @@
 
 use super::Part;
 use crate::page::{Page, Tone};
-use hearth_control::{GroupHealth, GroupView, ResourceView, Status};
+use hearth_control::{GroupHealth, GroupView, ResourceView, RunState, Status};
 
 /// Groups in haresources order, members indented under them in start order.
 pub(crate) fn list(page: &mut Page, status: &Status, part: Part) {
@@ -25,7 +25,7 @@ pub(crate) fn list(page: &mut Page, status: &Status, part: Part) {
     }
     for (group, members) in shown {
         page.put(&format!("  * Resource Group: {}:", group.label()));
-        if group.state != "started" && !group.reason.is_empty() && group.health != Some(GroupHealth::Spare) {
+        if group.state != RunState::Started && !group.reason.is_empty() && group.health != Some(GroupHealth::Spare) {
             page.tone(Tone::Warn, &format!(" ({})", group.reason));
         }
         page.end();
@@ -55,7 +55,7 @@ fn one(page: &mut Page, status: &Status, resource: &ResourceView, indent: &str) 
     }
     // A gate that lets the address answer is what everybody expects.
     if let Some(gate) = resource.gate.as_deref().filter(|gate| *gate != "open")
-        && resource.state == "started"
+        && resource.state == RunState::Started
         && resource.node.as_deref() == Some(status.local.as_str())
     {
         page.tone(Tone::Bad, &format!(" (gate {gate})"));
@@ -78,16 +78,16 @@ fn end(page: &mut Page, status: &Status, resource: &ResourceView, group: Option<
 fn state(status: &Status, resource: &ResourceView) -> (Tone, String) {
     let node = resource.node.as_deref().unwrap_or("");
     let unclean = status.nodes.iter().any(|view| view.name == node && view.unclean);
-    let (tone, word) = match resource.state.as_str() {
-        "started" => (Tone::Good, "Started"),
-        "starting" => (Tone::Warn, "Starting"),
-        "stopping" => (Tone::Warn, "Stopping"),
-        "stopped" if resource.disabled => (Tone::Good, "Stopped"),
-        "stopped" => (Tone::Bad, "Stopped"),
-        "failed" => (Tone::Bad, "FAILED"),
-        "blocked" => (Tone::Bad, "FAILED (blocked)"),
-        "unknown" => (Tone::Warn, "Unknown"),
-        other => (Tone::Warn, other),
+    let (tone, word) = match &resource.state {
+        RunState::Started => (Tone::Good, "Started"),
+        RunState::Starting => (Tone::Warn, "Starting"),
+        RunState::Stopping => (Tone::Warn, "Stopping"),
+        RunState::Stopped if resource.disabled => (Tone::Good, "Stopped"),
+        RunState::Stopped => (Tone::Bad, "Stopped"),
+        RunState::Failed => (Tone::Bad, "FAILED"),
+        RunState::Blocked => (Tone::Bad, "FAILED (blocked)"),
+        RunState::Unknown => (Tone::Warn, "Unknown"),
+        other => (Tone::Warn, other.as_str()),
     };
     let space = if node.is_empty() { "" } else { " " };
     let suffix = if unclean { " (UNCLEAN)" } else { "" };

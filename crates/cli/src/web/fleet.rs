@@ -1,6 +1,6 @@
 //! Other clusters: their state as their own `hearth web` tells it.
 
-use hearth_control::Status;
+use hearth_control::{Health, Status};
 use hearth_runtime::http::{self, Request};
 use hyper::Uri;
 use std::io;
@@ -21,7 +21,7 @@ pub(crate) struct Member {
     /// Its page.
     pub(crate) url: String,
     /// `ok`, `degraded`, `failed`, or `unknown` while nobody answers there.
-    pub(crate) health: String,
+    pub(crate) health: Health,
     /// One sentence.
     pub(crate) summary: String,
 }
@@ -57,9 +57,9 @@ impl Fleet {
     /// Worst first.
     pub(crate) fn members(&self) -> Vec<Member> {
         let mut members = self.members.borrow().clone();
-        members.sort_by_key(|member| match member.health.as_str() {
-            "ok" => 2,
-            "degraded" => 1,
+        members.sort_by_key(|member| match member.health {
+            Health::Ok => 2,
+            Health::Degraded => 1,
             _ => 0,
         });
         members
@@ -77,8 +77,8 @@ async fn keep(uri: Uri, at: usize, members: watch::Sender<Vec<Member>>) {
     loop {
         let (health, summary) = match tokio::time::timeout(PERIOD, ask(&uri)).await {
             Ok(Ok(status)) => (status.health, status.summary),
-            Ok(Err(error)) => ("unknown".to_owned(), format!("no response: {}", plain(&error))),
-            Err(_) => ("unknown".to_owned(), format!("no response within {} s", PERIOD.as_secs())),
+            Ok(Err(error)) => ("unknown".into(), format!("no response: {}", plain(&error))),
+            Err(_) => ("unknown".into(), format!("no response within {} s", PERIOD.as_secs())),
         };
         members.send_if_modified(|members| {
             let member = &mut members[at];

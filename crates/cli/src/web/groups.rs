@@ -5,7 +5,7 @@ use super::page::clock;
 use crate::clock::span_ms;
 use crate::labels::{group_label, members, resource_label};
 use crate::view::{Window, percent};
-use hearth_control::{GroupView, ResourceView, ServedView, Status};
+use hearth_control::{GroupView, ResourceView, RunState, ServedView, Status};
 
 /// Running resources after this many are folded. A resource that is not running is always shown.
 const RESOURCES_SHOWN: usize = 6;
@@ -28,8 +28,9 @@ fn card(status: &Status, group: &GroupView) -> Html {
     let (tone, state) = group_label(status, group);
     html.raw("<li class=").raw(class(tone)).raw("><div class=title><h3>").text(group.label());
     html.raw("</h3><p class=state>").text(state).raw("</p></div>");
-    let (shown, folded): (Vec<_>, Vec<_>) =
-        members(status, group).enumerate().partition(|(index, it)| *index < RESOURCES_SHOWN || it.state != "started");
+    let (shown, folded): (Vec<_>, Vec<_>) = members(status, group)
+        .enumerate()
+        .partition(|(index, it)| *index < RESOURCES_SHOWN || it.state != RunState::Started);
     html.piece(&resources(status, &shown));
     if !folded.is_empty() {
         html.raw("<details id=\"of-").text(&group.id).raw("\"><summary>").text(folded.len());

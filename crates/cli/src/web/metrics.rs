@@ -2,7 +2,7 @@
 
 use super::exposition::Exposition;
 use crate::planned::{is_planned_degradation, is_planned_downtime};
-use hearth_control::{Counters, OUTAGE_BUCKETS_MS, RealState, Status};
+use hearth_control::{Counters, Health, LinkState, OUTAGE_BUCKETS_MS, RealState, RunState, Status};
 use std::collections::BTreeMap;
 
 /// Returns all metrics. `status` is `None` if the daemon does not respond, and `is_stopped` says whether that is intended.
@@ -20,8 +20,8 @@ pub(crate) fn metrics(status: Option<&Status>, is_stopped: bool) -> String {
         true,
     );
     page.gauge("hearth_health", "Health of the cluster: 1 for the current state, 0 for the others.");
-    for health in ["ok", "degraded", "failed"] {
-        page.flag(&[("health", health)], status.health == health);
+    for health in [Health::Ok, Health::Degraded, Health::Failed] {
+        page.flag(&[("health", health.as_str())], status.health == health);
     }
     page.gauge(
         "hearth_degradation_planned",
@@ -76,7 +76,7 @@ fn links(page: &mut Exposition, status: &Status) {
     let links = || status.nodes.iter().flat_map(|node| node.links.iter().map(move |link| (node, link)));
     page.gauge("hearth_link_up", "Whether a heartbeat path is up; for the local node, whether its interface is up.");
     for (node, link) in links() {
-        page.flag(&[("node", &node.name), ("link", &link.name)], link.state == "up");
+        page.flag(&[("node", &node.name), ("link", &link.name)], link.state == LinkState::Up);
     }
     page.gauge("hearth_link_loss_ratio", "Fraction of the last 1,000 heartbeats that were lost.");
     for (node, link) in links().filter(|(node, _)| !node.local) {
@@ -93,7 +93,7 @@ fn links(page: &mut Exposition, status: &Status) {
 fn groups(page: &mut Exposition, status: &Status) {
     page.gauge("hearth_group_running", "Whether a group is running on any node.");
     for group in &status.groups {
-        page.flag(&[("group", &group.id)], group.state == "started");
+        page.flag(&[("group", &group.id)], group.state == RunState::Started);
     }
     page.gauge("hearth_group_wanted", "Whether a group should run: 0 if it is disabled or a spare instance.");
     for group in &status.groups {
@@ -104,7 +104,7 @@ fn groups(page: &mut Exposition, status: &Status) {
         page.flag(&[("group", &group.id)], is_planned_downtime(status, group));
     }
     page.gauge("hearth_group_protected", "Whether a running group would survive the loss of any one node.");
-    for group in status.groups.iter().filter(|group| group.state == "started") {
+    for group in status.groups.iter().filter(|group| group.state == RunState::Started) {
         page.flag(&[("group", &group.id)], status.quorum && group.risk().is_none());
     }
     page.gauge("hearth_group_info", "Name of a group in haresources; always 1.");
@@ -112,7 +112,7 @@ fn groups(page: &mut Exposition, status: &Status) {
         page.flag(&[("group", &group.id), ("name", name)], true);
     }
     page.gauge("hearth_group_owner", "Node on which a group is running; always 1.");
-    for group in status.groups.iter().filter(|group| group.state == "started") {
+    for group in status.groups.iter().filter(|group| group.state == RunState::Started) {
         if let Some(node) = &group.node {
             page.flag(&[("group", &group.id), ("node", node)], true);
         }
@@ -130,7 +130,7 @@ fn groups(page: &mut Exposition, status: &Status) {
     page.gauge("hearth_resource_running", "Whether a resource is running on any node.");
     for resource in &status.resources {
         let labels = [("resource", &*resource.id), ("group", &resource.group), ("agent", &resource.agent)];
-        page.flag(&labels, resource.state == "started");
+        page.flag(&labels, resource.state == RunState::Started);
     }
 }
 

@@ -4,7 +4,7 @@ use super::html::{Html, class};
 use crate::clock::span_ms;
 use crate::labels::{link_label, node_label};
 use crate::view::counted;
-use hearth_control::{NodeView, Status};
+use hearth_control::{LinkState, NodeState, NodeView, RunState, Status};
 
 /// Returns the section with all nodes.
 pub(super) fn nodes(status: &Status) -> Html {
@@ -22,8 +22,9 @@ fn card(status: &Status, node: &NodeView) -> Html {
     let (tone, state) = node_label(status, node);
     html.raw("<li class=").raw(class(tone)).raw("><div class=title><h3>").text(&node.name);
     html.raw("</h3><p class=state>").text(state).raw("</p></div><p class=note>");
-    let running = status.groups.iter().filter(|it| it.state == "started" && it.node.as_ref() == Some(&node.name));
-    match (node.heard_ms.filter(|_| node.state == "dead"), running.count()) {
+    let running =
+        status.groups.iter().filter(|it| it.state == RunState::Started && it.node.as_ref() == Some(&node.name));
+    match (node.heard_ms.filter(|_| node.state == NodeState::Dead), running.count()) {
         (Some(ago_ms), _) => html.raw("Last heartbeat ").text(span_ms(ago_ms)).raw(" ago"),
         (None, 0) => html.raw("Running no groups"),
         (None, count) => html.raw("Running ").text(counted(count, "group")),
@@ -34,7 +35,7 @@ fn card(status: &Status, node: &NodeView) -> Html {
     }
     html.raw("<ul class=rows aria-label=\"Heartbeat paths\">");
     // The local node lists its interfaces, which matter only when one has failed.
-    for link in node.links.iter().filter(|link| !node.local || link.state != "up") {
+    for link in node.links.iter().filter(|link| !node.local || link.state != LinkState::Up) {
         let (tone, state) = link_label(node, link);
         html.raw("<li class=").raw(class(tone)).raw("><span>").text(&link.name);
         html.raw("</span> <span class=state>").text(state).raw("</span></li>");

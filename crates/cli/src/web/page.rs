@@ -8,7 +8,7 @@ use super::html::{Html, class};
 use super::nodes::nodes;
 use crate::clock::local;
 use crate::labels::{cluster_label, failure_text};
-use hearth_control::{Status, TimelineEvent};
+use hearth_control::{Health, Status, TimelineEvent};
 use jiff::tz::TimeZone;
 
 /// All that is on the page.
@@ -83,10 +83,10 @@ fn fleet(members: &[Member]) -> Html {
     }
     html.raw("<section id=fleet aria-labelledby=fleet-title><h2 id=fleet-title>Other clusters</h2><ul class=cards>");
     for member in members {
-        let (class, state) = match member.health.as_str() {
-            "ok" => ("good", "healthy"),
-            "degraded" => ("warn", "degraded"),
-            other => ("bad", other),
+        let (class, state) = match &member.health {
+            Health::Ok => ("good", "healthy"),
+            Health::Degraded => ("warn", "degraded"),
+            other => ("bad", other.as_str()),
         };
         html.raw("<li class=").raw(class).raw("><div class=title><h3><a href=\"").text(&member.url).raw("\">");
         html.text(&member.name).raw("</a></h3><p class=state>").text(state).raw("</p></div><p>");

@@ -8,7 +8,7 @@ use super::live::{self, Pages};
 use super::metrics::metrics;
 use super::{WebOptions, page};
 use crate::view::named;
-use hearth_control::Status;
+use hearth_control::{Health, RunState, Status};
 use hearth_runtime::stop_marker;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{self, HeaderValue};
@@ -226,8 +226,8 @@ fn verdict(answered: Result<(StatusCode, String), String>) -> Response<Answer> {
 /// Whether all that should run does.
 fn health(status: &Status) -> (StatusCode, String) {
     // A group on its way is no failure yet, and does not run.
-    let moves = status.groups.iter().any(|group| matches!(group.state.as_str(), "starting" | "stopping"));
-    let serves = matches!(status.health.as_str(), "ok" | "degraded") && !moves;
+    let moves = status.groups.iter().any(|group| matches!(group.state, RunState::Starting | RunState::Stopping));
+    let serves = matches!(status.health, Health::Ok | Health::Degraded) && !moves;
     let code = if serves { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, format!("{}: {}", status.health, status.summary))
 }
@@ -240,7 +240,7 @@ fn owner(status: &Status, name: &str) -> (StatusCode, String) {
         return (StatusCode::NOT_FOUND, format!("{text} {name}"));
     };
     let place = group.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
-    let is_here = group.state == "started" && group.node.as_ref() == Some(&status.local);
+    let is_here = group.state == RunState::Started && group.node.as_ref() == Some(&status.local);
     let code = if is_here { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, format!("{} is {}{place}", group.id, group.state))
 }

@@ -4,7 +4,7 @@ use alloc::format;
 use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
-use super::GroupView;
+use super::{GroupView, RunState};
 
 impl GroupView {
     /// Returns false if the group is stopped on purpose or not needed.
@@ -14,7 +14,7 @@ impl GroupView {
 
     /// Returns true if the group should be running and is not.
     pub fn is_down(&self) -> bool {
-        self.is_wanted() && self.state != "started"
+        self.is_wanted() && self.state != RunState::Started
     }
 
     /// Returns a loss that the group would not survive. One that a fault causes comes before one that is configured.

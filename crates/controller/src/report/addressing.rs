@@ -4,13 +4,13 @@ use crate::cluster::Cluster;
 use crate::report::summary::{Headline, enumerate};
 use crate::resources::addressing::{anycast_attribute, probe_attribute};
 use hearth_config::Provider;
-use hearth_control::{AttributeOf, GroupHealth, GroupView, Status};
+use hearth_control::{AttributeOf, GroupHealth, GroupView, Health, RunState, Status};
 use hearth_scheduler::provider_attribute;
 use std::net::IpAddr;
 
 /// A sentence for the headline, with the health that it allows at best.
 pub(super) struct Finding {
-    health: &'static str,
+    health: Health,
     text: String,
 }
 
@@ -30,7 +30,7 @@ pub(super) fn review(cluster: &Cluster, status: &mut Status) -> Vec<Finding> {
     // The index of each unreachable group, with the reason.
     let mut unreachable = Vec::new();
     let running = |is_wanted: &dyn Fn(&GroupView) -> bool| {
-        let index = status.groups.iter().position(|it| it.state == "started" && is_wanted(it))?;
+        let index = status.groups.iter().position(|it| it.state == RunState::Started && is_wanted(it))?;
         Some((index, status.groups[index].node.as_deref()?))
     };
     for (id, provider) in &addressing.providers {
@@ -45,17 +45,17 @@ pub(super) fn review(cluster: &Cluster, status: &mut Status) -> Vec<Finding> {
         if let Some(error) = attribute(status, owner, &probe_attribute(*port)) {
             let text =
                 format!("The load balancer will not select {owner}: its probe port {port} cannot be opened: {error}.");
-            unreachable.push((index, Finding { health: "failed", text }));
+            unreachable.push((index, Finding { health: Health::Failed, text }));
         }
     }
     findings.extend(addressing.anycast_addresses().map(|ip| anycast(status, ip)));
     for (index, finding) in unreachable {
         let group = &mut status.groups[index];
         group.reason = finding.text.trim_end_matches('.').to_owned();
-        if finding.health == "failed" {
-            (group.state, group.health) = ("blocked".to_owned(), Some(GroupHealth::Failed));
+        if finding.health == Health::Failed {
+            (group.state, group.health) = (RunState::Blocked, Some(GroupHealth::Failed));
         } else {
-            (group.state, group.health) = ("starting".to_owned(), Some(GroupHealth::Changing));
+            (group.state, group.health) = (RunState::Starting, Some(GroupHealth::Changing));
         }
         findings.insert(0, finding);
     }
@@ -73,11 +73,11 @@ fn provider_wait(provider: &Provider, owner: &str, value: Option<&str>) -> Optio
                 "{owner} has yielded {ip}, because the other node keeps taking it back. Repair the heartbeat paths, or, if \
                  that node is down, assign the address to {owner} at the provider."
             );
-            ("failed", text)
+            (Health::Failed, text)
         }
-        Some(("overdue", "")) => ("failed", format!("{waiting}, which has taken too long.")),
-        Some(("waiting" | "overdue", error)) if !error.is_empty() => ("failed", format!("{waiting}: {error}.")),
-        _ => ("degraded", format!("{waiting}.")),
+        Some(("overdue", "")) => (Health::Failed, format!("{waiting}, which has taken too long.")),
+        Some(("waiting" | "overdue", error)) if !error.is_empty() => (Health::Failed, format!("{waiting}: {error}.")),
+        _ => (Health::Degraded, format!("{waiting}.")),
     };
     Some(Finding { health, text })
 }
@@ -91,14 +91,17 @@ fn provider_errors(status: &Status, ip: IpAddr) -> Vec<Finding> {
                 "The provider did not assign {ip} to {node}{error}. A failover to {node} may not work; fix the cause, then \
                  run `hearth clear`."
             );
-            return Some(Finding { health: "degraded", text });
+            return Some(Finding { health: Health::Degraded, text });
         }
         let effect = match value.split_once(": ")? {
             ("unknown", error) => format!("the service keeps running: {error}"),
             ("standby", error) => format!("a failover to {node} may not work: {error}"),
             _ => return None,
         };
-        Some(Finding { health: "degraded", text: format!("The provider of {ip} does not answer {node}; {effect}.") })
+        Some(Finding {
+            health: Health::Degraded,
+            text: format!("The provider of {ip} does not answer {node}; {effect}."),
+        })
     };
     online_nodes(status).filter_map(finding).collect()
 }
@@ -111,9 +114,11 @@ fn anycast(status: &Status, ip: IpAddr) -> Finding {
         online_nodes(status).find_map(|node| Some((node, attribute(status, node, &name)?.strip_prefix("no: ")?)));
     let why = failure.map(|(node, reason)| format!(" It is withdrawn on {node}: {reason}.")).unwrap_or_default();
     match (&serving[..], failure) {
-        ([], _) => Finding { health: "failed", text: format!("No online node serves the anycast address {ip}.{why}") },
+        ([], _) => {
+            Finding { health: Health::Failed, text: format!("No online node serves the anycast address {ip}.{why}") }
+        }
         (_, failure) => Finding {
-            health: if failure.is_some() { "degraded" } else { "ok" },
+            health: if failure.is_some() { Health::Degraded } else { Health::Ok },
             text: format!("The anycast address {ip} is on {}.{why}", enumerate(&serving)),
         },
     }
@@ -122,7 +127,7 @@ fn anycast(status: &Status, ip: IpAddr) -> Finding {
 /// Appends the findings to a headline, and lowers its health to theirs.
 pub(super) fn add_findings(mut headline: Headline, findings: Vec<Finding>) -> Headline {
     for Finding { health, text } in findings {
-        if health == "failed" || headline.health == "ok" {
+        if health == Health::Failed || headline.health == Health::Ok {
             headline.health = health;
         }
         if !headline.service.contains(text.trim_end_matches('.')) {

@@ -11,7 +11,7 @@ use crate::requests::names::find;
 use crate::resources::Resources;
 use crate::resources::blocked::start_blocker;
 use hearth_cib::{Assignment, MemberState, Record, ResourceState};
-use hearth_control::{GroupView, Reply, ResourceView, Why, WhyNode};
+use hearth_control::{GroupView, Reply, ResourceView, RunState, Why, WhyNode};
 use hearth_executor::LocalState;
 use hearth_scheduler::{Demand, Placement, Plan};
 use hearth_types::output::brief_failure;
@@ -36,14 +36,15 @@ fn with_way_out(
     cluster: &Cluster,
     record: &Record,
     group: &GroupSpec,
-    state: &str,
+    state: &RunState,
     why: Told,
 ) -> String {
     fencing.group_waits_for_fence(cluster, record, group).unwrap_or_else(|| with_hands(record, group, state, why))
 }
 
 pub(crate) fn groups_started(resources: &Resources, cluster: &Cluster) -> bool {
-    let state = |record: &Record, group: &GroupSpec| group_state(resources, cluster, record, group, None) == "started";
+    let state =
+        |record: &Record, group: &GroupSpec| group_state(resources, cluster, record, group, None) == RunState::Started;
     cluster.ledger().record().is_none_or(|record| record.model.groups.iter().all(|group| state(record, group)))
 }
 
@@ -54,10 +55,12 @@ fn group_state(
     record: &Record,
     group: &GroupSpec,
     placement: Option<&Placement>,
-) -> &'static str {
-    let mut states: Vec<&str> =
+) -> RunState {
+    let mut states: Vec<RunState> =
         group.resources.iter().map(|it| resource_state(resources, cluster, record, it).0).collect();
-    if let Some(Demand::Members(members)) = placement.map(|it| it.demand).filter(|_| !states.contains(&"blocked")) {
+    if let Some(Demand::Members(members)) =
+        placement.map(|it| it.demand).filter(|_| !states.contains(&RunState::Blocked))
+    {
         states.truncate(members);
     }
     let assigned = record.assignments.contains_key(&group.id);
@@ -66,21 +69,21 @@ fn group_state(
     let holder_lost = holder.is_some_and(|node| node.member == MemberState::Lost)
         || record.assignments.get(&group.id).is_some_and(|it| is_silent(cluster, &it.node));
     let kept_by_lost = !assigned && group.resources.iter().any(|it| record.waits_for_lost(it).is_some());
-    if states.contains(&"blocked") || (holder_lost && states.contains(&"unknown")) || kept_by_lost {
-        "blocked"
+    if states.contains(&RunState::Blocked) || (holder_lost && states.contains(&RunState::Unknown)) || kept_by_lost {
+        RunState::Blocked
     } else if record.maintenance_of(&group.id).is_some() && start_blocker(record, group).is_some() {
         // In maintenance the owner reports no change of state, so the cluster state may still say that the group is running.
-        "blocked"
-    } else if assigned && states.iter().all(|state| *state == "started") {
-        "started"
-    } else if states.contains(&"failed") {
-        "failed"
-    } else if assigned && !states.contains(&"stopped") {
-        if start_blocker(record, group).is_some() { "blocked" } else { "starting" }
-    } else if assigned || states.iter().all(|state| *state == "stopped") {
-        "stopped"
+        RunState::Blocked
+    } else if assigned && states.iter().all(|state| *state == RunState::Started) {
+        RunState::Started
+    } else if states.contains(&RunState::Failed) {
+        RunState::Failed
+    } else if assigned && !states.contains(&RunState::Stopped) {
+        if start_blocker(record, group).is_some() { RunState::Blocked } else { RunState::Starting }
+    } else if assigned || states.iter().all(|state| *state == RunState::Stopped) {
+        RunState::Stopped
     } else {
-        "stopping"
+        RunState::Stopping
     }
 }
 
@@ -90,14 +93,14 @@ fn resource_state(
     cluster: &Cluster,
     record: &Record,
     spec: &ResourceSpec,
-) -> (&'static str, Option<NodeName>) {
+) -> (RunState, Option<NodeName>) {
     let group = record.model.resource(&spec.id).map(|(group, _)| &group.id);
     let assigned = group.and_then(|group| record.assignments.get(group)).map(|assignment| assignment.node.clone());
     let active: Vec<&NodeName> = record.holders(&spec.id).collect();
     let has_failed = |node: &NodeName| active.is_empty() && record.failure_count(&spec.id, node, OpAction::Start) > 0;
     let wanted = assigned.filter(|node| !record.is_excluded(&spec.id) || has_failed(node));
     let node = wanted.clone().or_else(|| active.first().map(|node| (*node).clone()));
-    let Some(node) = node else { return ("stopped", None) };
+    let Some(node) = node else { return (RunState::Stopped, None) };
     let reported = record.states.get(&(spec.id.clone(), node.clone()));
     // Its start failed there and was cleaned up: nobody starts it again before that is cleared (R-TAKE-8).
     let failures = record.failure_count(&spec.id, &node, OpAction::Start);
@@ -105,30 +108,30 @@ fn resource_state(
     let will_start = wanted.is_some() && cluster.graph().management(spec) == hearth_model::graph::Management::Managed;
     if node == *cluster.local() && !cluster.ledger().has_no_epoch() {
         let state = match resources.executor().state_for_people(&spec.id) {
-            LocalState::Unknown => "unknown",
-            LocalState::Stopped if wanted.is_some() && given_up => "failed",
-            LocalState::Stopped if will_start => "starting",
-            LocalState::Stopped => "stopped",
-            LocalState::Starting => "starting",
-            LocalState::Started => "started",
-            LocalState::Stopping => "stopping",
-            LocalState::Failed => "failed",
-            LocalState::Blocked => "blocked",
+            LocalState::Unknown => RunState::Unknown,
+            LocalState::Stopped if wanted.is_some() && given_up => RunState::Failed,
+            LocalState::Stopped if will_start => RunState::Starting,
+            LocalState::Stopped => RunState::Stopped,
+            LocalState::Starting => RunState::Starting,
+            LocalState::Started => RunState::Started,
+            LocalState::Stopping => RunState::Stopping,
+            LocalState::Failed => RunState::Failed,
+            LocalState::Blocked => RunState::Blocked,
         };
         return (state, Some(node));
     }
     let lost = record.nodes.get(&node).is_some_and(|it| it.member == MemberState::Lost);
     let state = match reported {
-        Some(_) | None if (lost || is_silent(cluster, &node)) && active.contains(&&node) => "unknown",
-        Some(ResourceState::Started) if wanted.is_some() => "started",
-        Some(ResourceState::Stale) if wanted.is_some() => "starting",
-        Some(ResourceState::Started | ResourceState::Stale) => "stopping",
-        Some(ResourceState::Failed) => "failed",
-        Some(ResourceState::Blocked) => "blocked",
-        Some(ResourceState::Unknown) => "unknown",
-        Some(ResourceState::Stopped) | None if wanted.is_some() && given_up => "failed",
-        Some(ResourceState::Stopped) | None if will_start => "starting",
-        Some(ResourceState::Stopped) | None => "stopped",
+        Some(_) | None if (lost || is_silent(cluster, &node)) && active.contains(&&node) => RunState::Unknown,
+        Some(ResourceState::Started) if wanted.is_some() => RunState::Started,
+        Some(ResourceState::Stale) if wanted.is_some() => RunState::Starting,
+        Some(ResourceState::Started | ResourceState::Stale) => RunState::Stopping,
+        Some(ResourceState::Failed) => RunState::Failed,
+        Some(ResourceState::Blocked) => RunState::Blocked,
+        Some(ResourceState::Unknown) => RunState::Unknown,
+        Some(ResourceState::Stopped) | None if wanted.is_some() && given_up => RunState::Failed,
+        Some(ResourceState::Stopped) | None if will_start => RunState::Starting,
+        Some(ResourceState::Stopped) | None => RunState::Stopped,
     };
     (state, Some(node))
 }
@@ -152,7 +155,7 @@ impl View<'_> {
             ResourceView {
                 id: spec.id.to_string(),
                 agent: spec.agent_of_class(),
-                state: state.to_owned(),
+                state,
                 node: node.map(|node| node.to_string()),
                 may_be_active: record.active_nodes(&spec.id).map(ToString::to_string).collect(),
                 group,
@@ -169,12 +172,12 @@ impl View<'_> {
             let (assignment, placement) = (record.assignments.get(&group.id), Some(placement));
             let state = group_state(self.resources, self.cluster, record, group, placement);
             let waits = self.wait_of(record, group);
-            let reason = match (state, blocked(placement)) {
-                ("started", _) => reason_now(assignment, placement),
-                (state, blocked) => {
+            let reason = match (&state, blocked(placement)) {
+                (RunState::Started, _) => reason_now(assignment, placement),
+                (_, blocked) => {
                     let why = blocked.or(waits.map(Told::plain));
-                    let why = why.unwrap_or_else(|| unblocked(self.cluster, record, group, state, placement));
-                    let why = with_way_out(self.fencing, self.cluster, record, group, state, why);
+                    let why = why.unwrap_or_else(|| unblocked(self.cluster, record, group, &state, placement));
+                    let why = with_way_out(self.fencing, self.cluster, record, group, &state, why);
                     // The executor or the takeover decision names the reply where this node itself is waiting for it.
                     let is_named = waits.is_some() || !self.cluster.has_quorum();
                     match self.epoch.blocking_reply(self.cluster, group).filter(|_| !is_named) {
@@ -185,7 +188,7 @@ impl View<'_> {
             };
             GroupView {
                 id: group.id.to_string(),
-                state: state.to_owned(),
+                state,
                 node: assignment.map(|assignment| assignment.node.to_string()),
                 preferred: group.preferred.iter().map(ToString::to_string).collect(),
                 resources: group.resources.iter().map(|it| it.id.to_string()).collect(),
@@ -229,23 +232,23 @@ impl View<'_> {
         let state = group_state(self.resources, self.cluster, record, group, placement);
         let reason = reason_now(assignment, placement);
         let waits = self.wait_of(record, group).map(Told::plain);
-        let why = || blocked(placement).unwrap_or_else(|| unblocked(self.cluster, record, group, state, placement));
-        let is_state = if state == "failed" { "has failed".to_owned() } else { format!("is {state}") };
+        let why = || blocked(placement).unwrap_or_else(|| unblocked(self.cluster, record, group, &state, placement));
+        let is_state = if state == RunState::Failed { "has failed".to_owned() } else { format!("is {state}") };
         let label = self.cluster.config().label(&group.id);
-        let answer = match (self.out_of_reach(record, group, label), assignment, state) {
+        let answer = match (self.out_of_reach(record, group, label), assignment, &state) {
             (Some(text), _, _) => text,
-            (None, Some(assignment), "started") => {
+            (None, Some(assignment), RunState::Started) => {
                 let limited = blocked(placement).filter(|_| record.limits.contains_key(&group.id));
                 let limited = limited.map(|it| format!(" Part of it is stopped: {}.", it.why)).unwrap_or_default();
                 format!("{label} is running on {}: {reason}.{limited}", assignment.node)
             }
-            (None, Some(assignment), state) => {
+            (None, Some(assignment), _) => {
                 let why = waits.unwrap_or_else(why);
-                let why = with_way_out(self.fencing, self.cluster, record, group, state, why);
+                let why = with_way_out(self.fencing, self.cluster, record, group, &state, why);
                 format!("{label} {is_state} on {}: {why}.", assignment.node)
             }
-            (None, None, state) => {
-                let why = with_way_out(self.fencing, self.cluster, record, group, state, why());
+            (None, None, _) => {
+                let why = with_way_out(self.fencing, self.cluster, record, group, &state, why());
                 format!("{label} {is_state}: {why}.")
             }
         };
@@ -269,7 +272,7 @@ impl View<'_> {
         subjects.extend(group.resources.iter().map(|it| it.id.as_str()));
         let history = self.fx.events.chain(&subjects);
         let mut holders = group.resources.iter().flat_map(|member| record.active_nodes(&member.id));
-        let silent = holders.find(|node| state == "blocked" && is_silent(self.cluster, node));
+        let silent = holders.find(|node| state == RunState::Blocked && is_silent(self.cluster, node));
         let of_node = silent.map(|node| self.fx.events.select(Some(node.as_str()), None)).unwrap_or_default();
         let death = of_node.iter().rfind(|event| event.name == "node-died");
         let latest = latest_event(&history, &subjects, death).map(Into::into);
@@ -295,7 +298,7 @@ fn unblocked(
     cluster: &Cluster,
     record: &Record,
     group: &GroupSpec,
-    state: &str,
+    state: &RunState,
     placement: Option<&Placement>,
 ) -> Told {
     let assignment = record.assignments.get(&group.id);
@@ -303,13 +306,13 @@ fn unblocked(
         assignment.is_some_and(|it| it.node == *node) && group.resources.iter().any(|member| member.id == *id)
     });
     let why = match (state, assignment, failures.max_by_key(|(_, failure)| failure.index)) {
-        ("blocked", Some(Assignment { node, .. }), _) if is_silent(cluster, node) => {
+        (RunState::Blocked, Some(Assignment { node, .. }), _) if is_silent(cluster, node) => {
             format!("this node is receiving no heartbeats from {node}; run `hearth status` there")
         }
-        ("failed" | "blocked", _, Some(((id, node, action), failure))) => {
+        (RunState::Failed | RunState::Blocked, _, Some(((id, node, action), failure))) => {
             format!("the {action} of {id} failed on {node} ({})", brief_failure(&failure.message))
         }
-        ("failed", Some(assignment), None) => format!("a resource has just failed on {}", assignment.node),
+        (RunState::Failed, Some(assignment), None) => format!("a resource has just failed on {}", assignment.node),
         _ => reason_now(assignment, placement),
     };
     Told { why, says_way_out: placement.is_some_and(|placement| placement.says_way_out) }
@@ -323,14 +326,14 @@ fn reason_now(assignment: Option<&Assignment>, placement: Option<&Placement>) ->
 }
 
 /// Why a group does not run, and what somebody can do about it where an operation has failed.
-fn with_hands(record: &Record, group: &GroupSpec, state: &str, told: Told) -> String {
+fn with_hands(record: &Record, group: &GroupSpec, state: &RunState, told: Told) -> String {
     let Told { why, says_way_out } = told;
     for id in group.resources.iter().map(|member| &member.id) {
         if let Some(duplicates) = record.overrides.duplicates_of(id, hearth_types::MultipleActive::StopOnly) {
             return format!("{id} {}; check its data, then run `hearth clear {id}`", duplicates.describe());
         }
     }
-    let lost = group.resources.iter().find_map(|it| record.waits_for_lost(it)).filter(|_| state == "blocked");
+    let lost = group.resources.iter().find_map(|it| record.waits_for_lost(it)).filter(|_| *state == RunState::Blocked);
     if let Some(node) = lost {
         if record.nodes.get(node).is_some_and(|known| known.watchdog_ms.is_some()) {
             return format!("{why}; it will move automatically once the watchdog timeout of {node} has passed");
@@ -349,10 +352,10 @@ fn with_hands(record: &Record, group: &GroupSpec, state: &str, told: Told) -> St
             .map(|((id, node, _), _)| (id, node))
     };
     match (state, failed(OpAction::Stop, 1)) {
-        ("blocked" | "stopping" | "stopped", Some((id, node))) => {
+        (RunState::Blocked | RunState::Stopping | RunState::Stopped, Some((id, node))) => {
             return format!("{why}. Stop {id} on {node} yourself, then run `hearth clear {id}`");
         }
-        ("failed" | "stopped" | "blocked", _) => {}
+        (RunState::Failed | RunState::Stopped | RunState::Blocked, _) => {}
         _ => return why,
     }
     match failed(OpAction::Start, 1).or_else(|| failed(OpAction::Monitor, hearth_scheduler::MONITOR_FAILURES)) {

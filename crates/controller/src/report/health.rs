@@ -2,7 +2,7 @@
 
 use crate::cluster::Cluster;
 use hearth_cib::Record;
-use hearth_control::{GroupHealth, GroupView};
+use hearth_control::{GroupHealth, GroupView, RunState};
 use hearth_scheduler::{Demand, Plan};
 use hearth_types::GroupSpec;
 use std::collections::BTreeSet;
@@ -15,7 +15,7 @@ pub(super) fn assess_health(cluster: &Cluster, record: &Record, plan: &Plan, vie
         .map(|((group, view), it)| own_health(cluster, record, group, view, it.demand))
         .collect();
     let running: BTreeSet<_> =
-        groups().filter(|(_, view)| view.state == "started").filter_map(|(it, _)| it.clone_role()).collect();
+        groups().filter(|(_, view)| view.state == RunState::Started).filter_map(|(it, _)| it.clone_role()).collect();
     for (at, (group, view)) in record.model.groups.iter().zip(views).enumerate() {
         view.health = Some(match own[at] {
             GroupHealth::Failed if own[root_cause(record, plan, at)] == GroupHealth::Changing => GroupHealth::Changing,
@@ -43,13 +43,13 @@ fn awaits_check(cluster: &Cluster, record: &Record, group: &GroupSpec) -> bool {
 fn own_health(cluster: &Cluster, record: &Record, group: &GroupSpec, view: &GroupView, demand: Demand) -> GroupHealth {
     let is_unmanaged = || record.maintenance_of(&group.id).is_some() || cluster.unmanaged(record, group).is_some();
     let is_restarting = || group.resources.iter().any(|member| record.overrides.restarting.contains(&member.id));
-    match (view.state.as_str(), demand) {
-        ("started", _) if is_unmanaged() => GroupHealth::Unmanaged,
-        ("started", _) => GroupHealth::Ok,
-        ("starting" | "stopping", _) => GroupHealth::Changing,
-        ("stopped", Demand::Disabled) => GroupHealth::Disabled,
-        ("stopped", Demand::Spare) => GroupHealth::Spare,
-        ("stopped", _) if is_restarting() || awaits_check(cluster, record, group) => GroupHealth::Changing,
+    match (&view.state, demand) {
+        (RunState::Started, _) if is_unmanaged() => GroupHealth::Unmanaged,
+        (RunState::Started, _) => GroupHealth::Ok,
+        (RunState::Starting | RunState::Stopping, _) => GroupHealth::Changing,
+        (RunState::Stopped, Demand::Disabled) => GroupHealth::Disabled,
+        (RunState::Stopped, Demand::Spare) => GroupHealth::Spare,
+        (RunState::Stopped, _) if is_restarting() || awaits_check(cluster, record, group) => GroupHealth::Changing,
         _ => GroupHealth::Failed,
     }
 }

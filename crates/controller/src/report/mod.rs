@@ -121,7 +121,7 @@ impl View<'_> {
         let findings = addressing::review(self.cluster, &mut status);
         let Headline { health, service, details, .. } =
             addressing::add_findings(self.summary(now, &status, &plan, &forecast.unwrap_or_default()), findings);
-        status.health = health.to_owned();
+        status.health = health;
         status.summary = details.iter().fold(service.clone(), |text, sentence| format!("{text} {sentence}"));
         status.internal = InternalStatus {
             service,

@@ -5,7 +5,7 @@ use crate::report::is_silent;
 use crate::report::view::View;
 use hearth_cib::{MemberState, Record};
 use hearth_config::Medium;
-use hearth_control::{LinkView, NodeView};
+use hearth_control::{LinkState, LinkView, NodeState, NodeView};
 use hearth_membership::Liveness;
 use hearth_types::{LinkId, NodeName, Timestamp};
 
@@ -20,7 +20,7 @@ fn media_views(cluster: &Cluster) -> Vec<LinkView> {
         let trouble = cluster.media_trouble().get(&(position as u8)).cloned();
         LinkView {
             name: medium_name(medium),
-            state: if trouble.is_some() { "dead" } else { "up" }.to_owned(),
+            state: if trouble.is_some() { LinkState::Dead } else { LinkState::Up },
             loss_permille: 0,
             rtt_us: None,
             jitter_us: None,
@@ -42,7 +42,7 @@ fn peer_links(cluster: &Cluster, name: &NodeName) -> Vec<LinkView> {
         let measured = |value: u64| (value > 0).then_some(value);
         views.push(LinkView {
             name: cluster.link_name(link),
-            state: if state.is_some_and(|state| state.up) { "up" } else { "dead" }.to_owned(),
+            state: if state.is_some_and(|state| state.up) { LinkState::Up } else { LinkState::Dead },
             loss_permille: state.map_or(0, |state| state.loss_permille()),
             rtt_us: state.and_then(|state| measured(state.rtt_us)),
             jitter_us: state.and_then(|state| measured(state.jitter_us)),
@@ -68,16 +68,16 @@ impl View<'_> {
         let (unservable, lacks) = current.map_or_else(Default::default, |record| unable(record, name));
         if local {
             let state = match self.cluster.status_word() {
-                hearth_wire::NodeStatus::Init => "init",
-                hearth_wire::NodeStatus::Up => "up",
-                hearth_wire::NodeStatus::Active if self.cluster.leaving().contains(name) => "leaving",
-                hearth_wire::NodeStatus::Active => "active",
-                hearth_wire::NodeStatus::Leaving => "leaving",
+                hearth_wire::NodeStatus::Init => NodeState::Init,
+                hearth_wire::NodeStatus::Up => NodeState::Up,
+                hearth_wire::NodeStatus::Active if self.cluster.leaving().contains(name) => NodeState::Leaving,
+                hearth_wire::NodeStatus::Active => NodeState::Active,
+                hearth_wire::NodeStatus::Leaving => NodeState::Leaving,
             };
             let timing = self.cluster.config().cluster.timing;
             return NodeView {
                 name: name.to_string(),
-                state: state.to_owned(),
+                state,
                 online: admitted && self.lease.confirmed() && !self.cluster.cannot_write(),
                 unclean,
                 standby,
@@ -103,15 +103,15 @@ impl View<'_> {
         };
         let claimed = peer.last_heartbeat.as_ref();
         let state = match peer.liveness {
-            Liveness::NeverSeen => "never-seen",
-            Liveness::OneWay => "one-way",
-            Liveness::Dead => "dead",
-            Liveness::Alive if self.cluster.leaving().contains(name) => "leaving",
+            Liveness::NeverSeen => NodeState::NeverSeen,
+            Liveness::OneWay => NodeState::OneWay,
+            Liveness::Dead => NodeState::Dead,
+            Liveness::Alive if self.cluster.leaving().contains(name) => NodeState::Leaving,
             Liveness::Alive => match claimed.map(|claimed| claimed.status) {
-                Some(hearth_wire::NodeStatus::Active) => "active",
-                Some(hearth_wire::NodeStatus::Leaving) => "leaving",
-                Some(hearth_wire::NodeStatus::Up) => "up",
-                _ => "init",
+                Some(hearth_wire::NodeStatus::Active) => NodeState::Active,
+                Some(hearth_wire::NodeStatus::Leaving) => NodeState::Leaving,
+                Some(hearth_wire::NodeStatus::Up) => NodeState::Up,
+                _ => NodeState::Init,
             },
         };
         let heard = peer.last_heard_at > Timestamp::ZERO;
@@ -120,7 +120,7 @@ impl View<'_> {
             why.or_else(|| self.cluster.says_it_cannot_write(name).then(|| "it cannot write its state".to_owned()));
         NodeView {
             name: name.to_string(),
-            state: state.to_owned(),
+            state,
             online: peer.is_alive() && admitted && !self.cluster.says_it_cannot_write(name),
             unclean,
             standby,
@@ -163,7 +163,7 @@ fn unable(record: &Record, name: &NodeName) -> (Vec<String>, Vec<String>) {
 fn stranger(name: &NodeName) -> NodeView {
     NodeView {
         name: name.to_string(),
-        state: "never-seen".to_owned(),
+        state: NodeState::NeverSeen,
         online: false,
         unclean: false,
         standby: false,

@@ -4,7 +4,7 @@ use crate::report::health::root_cause;
 use crate::report::summary::{Headline, clause_about, refused_lately};
 use crate::report::view::View;
 use hearth_cib::Record;
-use hearth_control::{GroupHealth, GroupView, ResourceView, Status};
+use hearth_control::{GroupHealth, GroupView, Health, ResourceView, RunState, Status};
 use hearth_scheduler::Plan;
 use hearth_types::{GroupSpec, Timestamp};
 
@@ -12,13 +12,13 @@ use hearth_types::{GroupSpec, Timestamp};
 fn describe(group: &GroupView, status: &Status) -> String {
     let is_wanted = |member: &&ResourceView| member.group == group.id && !member.disabled;
     let (up, down): (Vec<_>, Vec<_>) =
-        status.resources.iter().filter(is_wanted).partition(|member| member.state == "started");
-    let is_unknown = !down.is_empty() && down.iter().all(|member| member.state == "unknown");
+        status.resources.iter().filter(is_wanted).partition(|member| member.state == RunState::Started);
+    let is_unknown = !down.is_empty() && down.iter().all(|member| member.state == RunState::Unknown);
     let down: Vec<&str> = down.iter().map(|member| member.id.as_str()).collect();
     let (label, on) = (group.label(), group.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default());
-    match (group.state.as_str(), clause_about(&down, "down").filter(|_| !up.is_empty())) {
-        ("starting", Some(_)) => format!("{label} is starting{on} ({} is not running yet)", down[0]),
-        (state @ ("starting" | "stopping"), _) => format!("{label} is {state}{on}"),
+    match (&group.state, clause_about(&down, "down").filter(|_| !up.is_empty())) {
+        (RunState::Starting, Some(_)) => format!("{label} is starting{on} ({} is not running yet)", down[0]),
+        (state @ (RunState::Starting | RunState::Stopping), _) => format!("{label} is {state}{on}"),
         (_, Some(missing)) => format!("{label} is only partly running{on} ({missing})"),
         (_, None) if is_unknown => format!("{label} may be down"),
         (_, None) => format!("{label} is down"),
@@ -46,19 +46,20 @@ impl View<'_> {
         let first = down.first()?;
         if cluster.is_many() && !cluster.has_quorum() {
             let text = format!("{} is down, and the cluster has no quorum to start it", first.label());
-            let headline = Headline::new("failed", format!("{text}: {}.", cluster.waits_for()));
+            let headline = Headline::new(Health::Failed, format!("{text}: {}.", cluster.waits_for()));
             return Some(headline.and(refused_lately(cluster, now)));
         }
         let position = |health| status.groups.iter().position(|group| group.health == Some(health));
         let Some(worst) = position(GroupHealth::Failed).or_else(|| position(GroupHealth::Degraded)) else {
-            let first = down.iter().find(|group| group.state != "stopped").unwrap_or(first);
-            let headline = Headline::new("degraded", format!("{}.", describe(first, status)));
+            let first = down.iter().find(|group| group.state != RunState::Stopped).unwrap_or(first);
+            let headline = Headline::new(Health::Degraded, format!("{}.", describe(first, status)));
             let mut groups = record.model.groups.iter().zip(&status.groups).filter(|(_, view)| view.is_down());
             let reply = groups.find_map(|(group, _)| self.epoch.blocking_reply(cluster, group));
             let headline = headline.and(reply.map(|reply| format!("{reply}.")));
             return Some(headline.and(count_running(status)).and(cluster.foreign_address_notes().pop()));
         };
-        let health = if status.groups[worst].health == Some(GroupHealth::Failed) { "failed" } else { "degraded" };
+        let health =
+            if status.groups[worst].health == Some(GroupHealth::Failed) { Health::Failed } else { Health::Degraded };
         let is_dead = |group: &&GroupView| matches!(group.health, Some(GroupHealth::Failed | GroupHealth::Degraded));
         // Name the group that the others wait for: only its reason says what to do.
         let worst = Some(root_cause(record, plan, worst)).filter(|at| is_dead(&&status.groups[*at])).unwrap_or(worst);
@@ -66,12 +67,12 @@ impl View<'_> {
         let others = status.groups.iter().filter(is_dead).filter(|group| group.id != worst.id);
         let others: Vec<&str> = others.map(GroupView::label).collect();
         // The notice about maintenance follows, and is the whole reason.
-        let service = match record.maintenance_of(&spec.id).is_some() && worst.state == "stopped" {
+        let service = match record.maintenance_of(&spec.id).is_some() && worst.state == RunState::Stopped {
             true => format!("{}.", describe(worst, status)),
             false => format!("{}: {}.", describe(worst, status), worst.reason.trim_end_matches('.')),
         };
         let others = clause_about(&others, "also down").map(|clause| format!("{clause}."));
-        let is_any_running = status.groups.iter().any(|group| group.state == "started");
+        let is_any_running = status.groups.iter().any(|group| group.state == RunState::Started);
         let headline = Headline::new(health, service).and(others).and(count_running(status).filter(|_| is_any_running));
         Some(headline.and(super::risk::unwritable_nodes(status)))
     }

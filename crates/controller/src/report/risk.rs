@@ -4,7 +4,7 @@ use crate::admin::maintenance::rests_any;
 use crate::report::forecast::first_risk;
 use crate::report::summary::{Headline, clause_about, enumerate, refused_lately};
 use crate::report::view::View;
-use hearth_control::{FailureView, GroupHealth, GroupView, NodeView, Status};
+use hearth_control::{FailureView, GroupHealth, GroupView, Health, LinkState, NodeView, Status};
 use hearth_forecast::{Forecast, Risk};
 use hearth_types::output::brief_failure;
 use hearth_types::{NodeName, PermitKind, Timestamp};
@@ -41,10 +41,10 @@ impl View<'_> {
             .or_else(|| dead_links(status))
             .or_else(|| past_failures(&status.failures));
         match problem {
-            Some(problem) => Headline::new("degraded", format!("{running}.")).and(problem),
+            Some(problem) => Headline::new(Health::Degraded, format!("{running}.")).and(problem),
             None => {
                 let standby = clause_about(&node_names(status, |node| node.standby), "in standby");
-                Headline::new("ok", format!("{running} and every node is online."))
+                Headline::new(Health::Ok, format!("{running} and every node is online."))
                     .and(unprotected_groups(status, forecast))
                     .and(standby.map(|it| it + "."))
             }
@@ -135,22 +135,22 @@ fn past_failures(failures: &[FailureView]) -> Option<String> {
 
 /// Returns sentences about links that are down while both of their nodes are online.
 fn dead_links(status: &Status) -> Option<String> {
-    let of = |state: &'static str| {
+    let of = |state: LinkState| {
         let links = status.nodes.iter().filter(|node| !node.local);
         links
             .flat_map(|node| node.links.iter().map(move |link| (node, link)))
             .filter(move |(_, link)| link.state == state)
     };
     let own = status.nodes.iter().filter(|node| node.local).flat_map(|node| &node.links);
-    let shut: Vec<&str> = own.filter(|link| link.state == "dead").map(|link| link.name.as_str()).collect();
-    let dead: Vec<String> = of("dead").map(|(node, link)| format!("{} to {}", link.name, node.name)).collect();
+    let shut: Vec<&str> = own.filter(|link| link.state == LinkState::Dead).map(|link| link.name.as_str()).collect();
+    let dead: Vec<String> = of(LinkState::Dead).map(|(node, link)| format!("{} to {}", link.name, node.name)).collect();
     let text = match (&dead[..], &shut[..]) {
         ([], []) => return None,
         ([], shut) => format!("The heartbeat link {} is down on this node", shut.join(", ")),
         ([one], _) => format!("The heartbeat link {one} is down"),
         (several, _) => format!("{} heartbeat links are down ({})", several.len(), several.join(", ")),
     };
-    let mut left = of("up");
+    let mut left = of(LinkState::Up);
     Some(match (left.next(), left.next()) {
         (Some((_, last)), None) => format!("{text}, so only {} is left. Check the cable.", last.name),
         _ => format!("{text}. Check the cable."),

@@ -3,7 +3,7 @@
 use crate::admin::maintenance::maintenance_notice;
 use crate::cluster::Cluster;
 use crate::report::view::View;
-use hearth_control::{GroupHealth, GroupView, Status};
+use hearth_control::{GroupHealth, GroupView, Health, RunState, Status};
 use hearth_forecast::Forecast;
 use hearth_scheduler::Plan;
 use hearth_types::Timestamp;
@@ -15,7 +15,7 @@ const REFUSED_LATELY: Duration = Duration::from_secs(30);
 /// The first line, in parts.
 pub(super) struct Headline {
     /// `ok`, `degraded` or `failed`.
-    pub health: &'static str,
+    pub health: Health,
     /// The opening sentence, which says whether clients are served.
     pub service: String,
     /// The sentences that say what happened and what to do.
@@ -25,13 +25,13 @@ pub(super) struct Headline {
 }
 
 impl Headline {
-    pub(super) fn new(health: &'static str, service: String) -> Headline {
+    pub(super) fn new(health: Health, service: String) -> Headline {
         Headline { health, service, details: Vec::new(), explains_wait: false }
     }
 
     /// Creates the headline of a node that can do nothing until a wait ends.
     pub(super) fn waiting(service: String) -> Headline {
-        Headline { explains_wait: true, ..Headline::new("failed", service) }
+        Headline { explains_wait: true, ..Headline::new(Health::Failed, service) }
     }
 
     /// Appends a sentence, if there is one.
@@ -65,7 +65,7 @@ pub(super) fn clause_about(names: &[&str], state: &str) -> Option<String> {
 
 /// Returns what is running on this node. A node that is cut off from the cluster state cannot vouch for the others.
 fn local_service(status: &Status) -> String {
-    let is_here = |group: &&GroupView| group.state == "started" && group.node.as_ref() == Some(&status.local);
+    let is_here = |group: &&GroupView| group.state == RunState::Started && group.node.as_ref() == Some(&status.local);
     let here: Vec<&str> = status.groups.iter().filter(is_here).map(GroupView::label).collect();
     match clause_about(&here, "running on this node") {
         Some(clause) => format!("{clause}."),
@@ -83,8 +83,8 @@ impl View<'_> {
                 (Some(outage), None) => outage,
                 (None, None) => self.risk(now, status, forecast).and(self.stopped_on_purpose(status)),
                 (outage, Some((health, problem))) => {
-                    let service = outage.unwrap_or_else(|| Headline::new(health, self.running(status) + "."));
-                    let health = if service.health == "failed" { "failed" } else { health };
+                    let service = outage.unwrap_or_else(|| Headline::new(health.clone(), self.running(status) + "."));
+                    let health = if service.health == Health::Failed { Health::Failed } else { health };
                     Headline::new(health, service.service).and(problem)
                 }
             }
@@ -95,8 +95,8 @@ impl View<'_> {
             headline.details.insert(0, format!("{refusal}."));
         }
         for notice in [maintenance_notice(self.cluster), self.cluster.undecoded_notice()].into_iter().flatten() {
-            if headline.health == "ok" {
-                headline.health = "degraded";
+            if headline.health == Health::Ok {
+                headline.health = Health::Degraded;
             }
             headline = headline.and(notice);
         }
@@ -105,7 +105,7 @@ impl View<'_> {
 
     /// Returns the headline of a node that is not a working member of the cluster.
     fn local_problem(&self, now: Timestamp, status: &Status) -> Option<Headline> {
-        let failed = |problem: String| Some(Headline::new("failed", local_service(status)).and(problem));
+        let failed = |problem: String| Some(Headline::new(Health::Failed, local_service(status)).and(problem));
         if let Some(error) = self.cluster.disk_failed() {
             return failed(format!(
                 "This node cannot write its state ({error}), so it will not take anything over. Free or repair its state \
@@ -130,7 +130,7 @@ impl View<'_> {
         if self.cluster.ledger().has_no_epoch() {
             if let Some(why) = &self.cluster.rollback().forgot {
                 return Some(
-                    Headline::new("failed", format!("Nothing is started on this node yet: {why}.")).and(refused),
+                    Headline::new(Health::Failed, format!("Nothing is started on this node yet: {why}.")).and(refused),
                 );
             }
             let waits = self.epoch.waits_for().map(|why| format!("{why}{}", self.epoch.time_left(now)));
@@ -156,16 +156,16 @@ impl View<'_> {
     }
 
     /// Returns the health and the problem of a cluster that cannot make any decision.
-    fn cannot_decide(&self) -> Option<(&'static str, String)> {
+    fn cannot_decide(&self) -> Option<(Health, String)> {
         if let Some(problem) = self.lost_state() {
-            return Some(("failed", problem));
+            return Some((Health::Failed, problem));
         }
         let node = self.lease.is_held_up_by(self.cluster)?;
         let problem = format!(
             "{node} cannot write its state because its disk is full or failing, so nothing can fail over. Free or repair \
              the state disk of {node}; hearthd will then restart itself."
         );
-        Some(("degraded", problem))
+        Some((Health::Degraded, problem))
     }
 
     /// Returns a sentence that names the disabled groups and resources.

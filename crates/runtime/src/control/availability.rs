@@ -14,7 +14,7 @@ use super::conditions::Conditions;
 use crate::messages::Post;
 use crate::{clock, vault};
 use cause::{Diagnosis, Evidence, FailureCounts};
-use hearth_control::{FailoverView, GroupHealth, GroupView, OutageView, Reply, Request, ServedView, Status};
+use hearth_control::{FailoverView, GroupHealth, GroupView, OutageView, Reply, Request, RunState, ServedView, Status};
 use hearth_controller::Input;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -122,10 +122,10 @@ fn has_unreachable_group(status: &Status) -> bool {
     let mut starting: BTreeSet<&str> = status
         .groups
         .iter()
-        .filter(|group| matches!(&*group.state, "starting" | "blocked"))
+        .filter(|group| matches!(group.state, RunState::Starting | RunState::Blocked))
         .map(|group| group.id.as_str())
         .collect();
-    for member in status.resources.iter().filter(|member| member.state != "started" && !member.disabled) {
+    for member in status.resources.iter().filter(|member| member.state != RunState::Started && !member.disabled) {
         starting.remove(member.group.as_str());
     }
     !starting.is_empty()
@@ -174,7 +174,7 @@ enum Place {
 impl Place {
     /// Returns `None` if the group is among those that their node is still `probing`.
     fn of(group: &GroupView, probing: &BTreeSet<&str>) -> Option<Place> {
-        if let ("started", Some(node)) = (&*group.state, &group.node) {
+        if let (RunState::Started, Some(node)) = (&group.state, &group.node) {
             return Some(Place::On(node.clone()));
         }
         (!probing.contains(&*group.id)).then_some(Place::Nowhere)
@@ -184,7 +184,8 @@ impl Place {
 /// Returns the groups with a member whose state on an online node is not known yet.
 fn probing_groups(status: &Status) -> BTreeSet<&str> {
     let is_online = |name: &String| status.nodes.iter().any(|node| node.name == *name && node.online);
-    let unknown = status.resources.iter().filter(|it| it.state == "unknown" && it.node.as_ref().is_some_and(is_online));
+    let unknown =
+        status.resources.iter().filter(|it| it.state == RunState::Unknown && it.node.as_ref().is_some_and(is_online));
     unknown.map(|resource| resource.group.as_str()).collect()
 }
 

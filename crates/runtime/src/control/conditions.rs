@@ -2,7 +2,7 @@
 //!
 //! This is done outside the controller, because the forecast of a large cluster takes too long for its thread.
 
-use hearth_control::{GroupHealth, GroupView, Status};
+use hearth_control::{GroupHealth, GroupView, LinkState, NodeState, Status};
 use hearth_controller::{Condition, Input};
 use hearth_types::Timestamp;
 use std::collections::BTreeMap;
@@ -67,7 +67,10 @@ impl Conditions {
 
 /// Returns true for the DC or, without quorum, for the first of the nodes that hear each other.
 fn is_spokesman(status: &Status) -> bool {
-    let heard = status.nodes.iter().filter(|node| node.local || matches!(&*node.state, "init" | "up" | "active"));
+    let heard = status
+        .nodes
+        .iter()
+        .filter(|node| node.local || matches!(node.state, NodeState::Init | NodeState::Up | NodeState::Active));
     let dc = status.dc.as_ref().filter(|_| status.quorum);
     dc.or(heard.map(|node| &node.name).min()) == Some(&status.local)
 }
@@ -80,7 +83,7 @@ fn findings(status: &Status) -> Vec<(Condition, Finding)> {
     let mut links: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for node in status.nodes.iter().filter(|node| !node.local && node.online) {
         for link in &node.links {
-            links.entry(&link.name).or_default().extend((link.state == "dead").then_some(node.name.as_str()));
+            links.entry(&link.name).or_default().extend((link.state == LinkState::Dead).then_some(node.name.as_str()));
         }
     }
     for (link, silent) in links {

@@ -1,6 +1,6 @@
 //! Warns of a full state disk or run directory. The daemon has reserved its own space, but services may need some to start.
 
-use hearth_control::Status;
+use hearth_control::{Health, Status};
 use nix::sys::statvfs::statvfs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -61,8 +61,8 @@ impl StateDisk {
             status.local,
             directories[index].display()
         );
-        if status.health == "ok" {
-            "degraded".clone_into(&mut status.health);
+        if status.health == Health::Ok {
+            status.health = Health::Degraded;
         }
     }
 }

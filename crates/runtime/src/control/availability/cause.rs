@@ -1,7 +1,7 @@
 //! Determines the cause of an outage, and whether the move that ended it was a failover.
 
 use super::{Place, Served};
-use hearth_control::{FailoverView, FailureView, GroupHealth, GroupView, NodeView, Status};
+use hearth_control::{FailoverView, FailureView, GroupHealth, GroupView, NodeState, NodeView, Status};
 use hearth_types::output::brief_failure;
 use std::collections::BTreeMap;
 
@@ -82,7 +82,7 @@ impl<'a> Evidence<'a> {
         let decision = internal.stop_reasons.get(&group.id);
         let failure = self.failures_of(group).find(|failure| failure.node == *name && failure.action == "monitor");
         let is_moved = !group.asked.is_empty() && !group.asked.contains(name);
-        if node.shut_down || node.state == "leaving" {
+        if node.shut_down || node.state == NodeState::Leaving {
             (Kind::Planned, format!("hearthd was stopped on {name}"))
         } else if node.cannot_write {
             (Kind::Fault, format!("{name} could not write its state (disk full or failing)"))

@@ -1,7 +1,7 @@
 //! The sentence about the latest failover in line 1 of the status.
 
 use super::{Availability, DAY, Outage};
-use hearth_control::{FailoverView, GroupView, Status};
+use hearth_control::{FailoverView, GroupView, RunState, Status};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
@@ -24,7 +24,7 @@ impl<'a> Failover<'a> {
 
     /// Returns true if the group is running on the node that took it over.
     fn is_in_effect(&self) -> bool {
-        self.group.state == "started" && self.group.node.as_ref() == Some(&self.nodes.to)
+        self.group.state == RunState::Started && self.group.node.as_ref() == Some(&self.nodes.to)
     }
 
     /// Returns true for a day, and for as long as the failed node stays offline. During an outage, a failover that is no longer

@@ -16,8 +16,8 @@ fn only_a_stateless_service_fails_over_without_fencing() {
     cluster.power_off(A);
     cluster.run_to(ms(3000), "the failover", |cluster| cluster.owner() == Some(B) && cluster.runs(B, "proxy"));
     cluster.run(ms(3000));
-    let states: Vec<String> = cluster.status(B).groups.into_iter().map(|group| group.state).collect();
-    assert_eq!((states, cluster.servers("db")), (vec!["started".to_owned(), "blocked".to_owned()], vec![]));
+    let states: Vec<_> = cluster.status(B).groups.into_iter().map(|group| group.state).collect();
+    assert_eq!((states, cluster.servers("db")), (vec!["started".into(), "blocked".into()], vec![]));
 }
 
 #[test]

@@ -110,7 +110,7 @@ fn compare(mut world: World, counts: &[AtomicUsize; 2]) -> Option<String> {
     let status = all.first()?;
     // The forecast is about one cluster at rest.
     if all.iter().any(|other| other.dc != status.dc)
-        || status.groups.iter().any(|it| matches!(&*it.state, "starting" | "stopping"))
+        || status.groups.iter().any(|it| matches!(it.state.as_str(), "starting" | "stopping"))
     {
         return None;
     }

@@ -1,0 +1,136 @@
+//! The states in a status. Their spellings are part of the JSON output, which scripts read.
+
+use alloc::string::String;
+use core::fmt;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// Defines an enum that is written as one of these strings, and that preserves any other string.
+macro_rules! state_type {
+    ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $variant:ident = $text:literal,)* }) => {
+        $(#[$doc])*
+        #[derive(Clone, PartialEq, Eq)]
+        pub enum $name {
+            $($(#[$variant_doc])* $variant,)*
+            /// A value that this release does not know, as a newer daemon has sent it.
+            Other(String),
+        }
+
+        impl $name {
+            /// Returns the spelling in JSON.
+            pub fn as_str(&self) -> &str {
+                match self {
+                    $($name::$variant => $text,)*
+                    $name::Other(text) => text,
+                }
+            }
+        }
+
+        impl From<&str> for $name {
+            fn from(text: &str) -> $name {
+                match text {
+                    $($text => $name::$variant,)*
+                    other => $name::Other(other.into()),
+                }
+            }
+        }
+
+        impl Default for $name {
+            fn default() -> $name {
+                $name::Other(String::new())
+            }
+        }
+
+        /// For tests, which check the spelling as well.
+        impl PartialEq<&str> for $name {
+            fn eq(&self, text: &&str) -> bool {
+                self.as_str() == *text
+            }
+        }
+
+        impl fmt::Debug for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                fmt::Debug::fmt(self.as_str(), f)
+            }
+        }
+
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.pad(self.as_str())
+            }
+        }
+
+        impl Serialize for $name {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.serialize_str(self.as_str())
+            }
+        }
+
+        impl<'de> Deserialize<'de> for $name {
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<$name, D::Error> {
+                String::deserialize(deserializer).map(|text| text.as_str().into())
+            }
+        }
+    };
+}
+
+state_type! {
+    /// The health of the whole cluster.
+    Health {
+        /// Everything that should run is running, and no fault threatens a failover.
+        Ok = "ok",
+        /// The services are running, but one more fault may cause an outage.
+        Degraded = "degraded",
+        /// Something that should run is not running.
+        Failed = "failed",
+    }
+}
+
+state_type! {
+    /// The state of a node, as the reporting node sees it.
+    NodeState {
+        /// Its daemon is starting.
+        Init = "init",
+        /// Its daemon is running, but is not active yet.
+        Up = "up",
+        /// Its daemon is active.
+        Active = "active",
+        /// Its daemon is shutting down.
+        Leaving = "leaving",
+        /// Its heartbeats have stopped.
+        Dead = "dead",
+        /// Its heartbeats arrive, but it does not receive those of the reporting node.
+        OneWay = "one-way",
+        /// No heartbeat has arrived from it.
+        NeverSeen = "never-seen",
+    }
+}
+
+state_type! {
+    /// The state of a heartbeat path.
+    LinkState {
+        /// It is working.
+        Up = "up",
+        /// It is not working.
+        Dead = "dead",
+    }
+}
+
+state_type! {
+    /// The state of a resource or a group.
+    RunState {
+        /// It is running.
+        Started = "started",
+        /// It is starting, or will start.
+        Starting = "starting",
+        /// It is stopping.
+        Stopping = "stopping",
+        /// It is not running.
+        Stopped = "stopped",
+        /// Its start or its monitor has failed.
+        Failed = "failed",
+        /// It can neither be started nor be confirmed as stopped.
+        Blocked = "blocked",
+        /// It has not been probed, or its node is silent. A group never has this state.
+        Unknown = "unknown",
+    }
+}
