@@ -78,7 +78,8 @@ fn one_function_falls_back_to_the_local_model() {
 /// Harm: a misspelled state compiles, and never matches.
 #[test]
 fn states_are_not_compared_with_strings() {
-    check(&[], |source| {
+    // The states in `agents` are those of systemd units.
+    check(&["agents/"], |source| {
         let is_compared = |(at, field): &(usize, &str)| {
             let (before, after) =
                 (source.text[..*at].rsplit('\n').next().unwrap_or_default(), &source.text[at + field.len()..]);
