@@ -10,7 +10,7 @@ use std::path::Path;
 const SOURCES: [&str; 2] = ["crates/controller/src", "crates/director/src/machine.rs"];
 
 /// String literals that look like event names, but are alerts, node states, attribute values or serde options.
-const NOT_EVENTS: &str = "kebab-case node-back split-healed fence-device-stale resource-failed never-seen one-way drained \
+const NOT_EVENTS: &str = "kebab-case local-settings node-back split-healed fence-device-stale resource-failed never-seen one-way drained \
      group-down group-up failover-at-risk failover-ready link-down";
 
 /// The variants of `Severity` with their headings, most severe first.

@@ -129,7 +129,7 @@ const PARTS: &[&[&str]] = &[
     &["dc"],
     &["admin"],
     &["report"],
-    &["idle"],
+    &["idle", "verifier"],
     &["node"],
     &["start", "controller", "checkpoint", "invariants", "input", "output"],
 ];

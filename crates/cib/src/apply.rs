@@ -86,6 +86,8 @@ impl Record {
                 self.request(request)?;
                 self.commit_version(version)
             }
+            Entry::Verify { fallback } => self.begin_verification(fallback),
+            Entry::Verified { began, harm, wall_ms } => self.end_verification(*began, harm.as_deref(), *wall_ms),
             Entry::Aged { resource, node, action, index } => self.aged(resource, node, *action, *index),
             Entry::RaiseWire { version, stated } => self.raise_wire(*version, stated),
             Entry::Clear { request, subject } => {

@@ -28,6 +28,9 @@ impl Record {
         self.complete_abandoned_restarts();
         self.judge_written(digest);
         self.remember_replaced(digest);
+        if digest != self.digest {
+            self.follow_verification(&before);
+        }
         self.graph.take_if(|_| digest != self.digest);
         self.digest = digest;
         self.note(ChangeKind::Configured, &[&self.model.groups.len(), &self.node_order.len()]);

@@ -43,7 +43,9 @@ mod release;
 mod report;
 mod responses;
 mod rewrite;
+mod running;
 mod stateless;
+mod verification;
 mod versions;
 mod wire;
 
@@ -67,5 +69,6 @@ pub use rejection::Rejection;
 pub use release::release_order;
 pub use rewrite::{REWRITE_BYTES, REWRITES_FROM, Text, Written};
 pub use stateless::STATELESS_FROM;
+pub use verification::{Fallback, VERIFIES_FROM, Verification, VerificationStage};
 pub use versions::{VERSIONS_FROM, VERSIONS_KEPT, Versions};
 pub use wire::{CLEAN_WHEN_OFF_FROM, FENCED_FROM, WATCHED_FROM};

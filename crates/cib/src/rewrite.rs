@@ -86,6 +86,7 @@ impl Record {
         replaced.drain(..surplus);
         let text = Text { text: text.into(), digest, replaced, was: self.digest, became: None };
         self.written = Some(Written(Arc::new(text)));
+        (self.versions.verification, self.versions.last_revert) = (None, None);
         self.note(ChangeKind::Rewritten, &[]);
         Ok(())
     }

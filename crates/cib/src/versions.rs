@@ -1,10 +1,11 @@
 //! The history of the configuration (R-JOIN-6). The files themselves are not in the cluster state, since they hold passwords.
 
+use alloc::string::String;
 use alloc::vec::Vec;
-use hearth_types::{ConfigVersion, NodeName};
+use hearth_types::{ConfigVersion, Index, NodeName};
 use serde::{Deserialize, Serialize};
 
-use crate::{ChangeKind, Record, Rejection};
+use crate::{ChangeKind, Record, Rejection, VERIFIES_FROM, Verification};
 
 /// The first wire version with a history. An older daemon could not read it.
 pub const VERSIONS_FROM: u8 = 6;
@@ -19,7 +20,8 @@ pub struct Versions {
     /// The versions, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub list: Vec<ConfigVersion>,
-    /// [`Record::digest`] when the latest version was committed. Its resources replace only those, never newer ones.
+    /// [`Record::digest`] when the latest installable version was committed. Its resources replace only those, never newer ones.
+    /// Zero once they have been replaced, because a later change may restore the same digest.
     #[serde(default)]
     pub base: u64,
     /// The nodes at that time. A node that is added later brings its own files.
@@ -28,28 +30,50 @@ pub struct Versions {
     /// Earlier values of [`Record::digest`], oldest first. Files with one of these digests are outdated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replaced: Vec<u64>,
+    /// The change whose effect is not known yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verification: Option<Verification>,
+    /// The entry that committed the latest change and the reason, if that change was reverted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_revert: Option<(Index, String)>,
 }
 
 impl Versions {
     /// Returns true if the configuration has never changed.
     pub fn is_empty(&self) -> bool {
-        self.list.is_empty() && self.replaced.is_empty()
+        *self == Versions::default()
     }
 }
 
 impl Record {
+    /// Returns the version whose files a node should have.
+    pub fn version_to_install(&self, node: &NodeName) -> Option<&ConfigVersion> {
+        // In older wire versions, a saved version overwrites `base` and `nodes`.
+        let candidates = if self.wire_version < VERIFIES_FROM { 1 } else { VERSIONS_KEPT };
+        let mut newest_first = self.versions.list.iter().rev().take(candidates);
+        newest_first.find(|version| version.kind.is_installed()).filter(|_| self.versions.nodes.contains(node))
+    }
+
+    pub(crate) fn next_version_number(&self) -> u64 {
+        self.versions.list.last().map_or(1, |latest| latest.number.saturating_add(1))
+    }
+
     /// Appends a version. One that does not have the next number has lost a race and is ignored, so its request still ends.
     pub(crate) fn commit_version(&mut self, version: &ConfigVersion) -> Result<(), Rejection> {
         self.spoken_from(VERSIONS_FROM)?;
-        let versions = &mut self.versions;
-        if version.number != versions.list.last().map_or(1, |latest| latest.number.saturating_add(1)) {
+        if version.number != self.next_version_number() {
             return Ok(());
         }
+
+        let versions = &mut self.versions;
         versions.list.push(version.clone());
         versions.list.drain(..versions.list.len().saturating_sub(VERSIONS_KEPT));
-        versions.base = self.digest;
-        versions.nodes.clone_from(&self.node_order);
+        if version.kind.is_installed() || self.wire_version < VERIFIES_FROM {
+            versions.base = self.digest;
+            versions.nodes.clone_from(&self.node_order);
+        }
         if version.kind.is_installed() {
+            (versions.verification, versions.last_revert) = (None, None);
             // The version contains resources.crm, and may be a return to a text that counts as replaced.
             self.written = None;
             self.note(ChangeKind::VersionAdded, &[&version.number, &version.by, &version.node]);
@@ -61,6 +85,9 @@ impl Record {
     pub(crate) fn remember_replaced(&mut self, digest: u64) {
         if self.wire_version < VERSIONS_FROM || digest == self.digest {
             return;
+        }
+        if self.wire_version >= VERIFIES_FROM {
+            self.versions.base = 0;
         }
         let replaced = &mut self.versions.replaced;
         replaced.retain(|known| *known != digest);

@@ -69,7 +69,9 @@ pub(crate) fn release(socket: &Path, name: String) -> Result<Exit, Trouble> {
 }
 
 pub(crate) fn reload(socket: &Path, force: bool) -> Result<Exit, Trouble> {
-    match given(socket, &Request::Reload { force }, RELOAD_PATIENCE)? {
+    match crate::apply::recorded(socket, "hearth reload", || {
+        given(socket, &Request::Reload { force }, RELOAD_PATIENCE)
+    })? {
         // What the daemon refuses of a reload is the configuration.
         reply @ Reply::Refused { quorum: false, .. } => Err(Trouble { exit: Exit::Configuration, ..misplaced(&reply) }),
         reply => said(reply),

@@ -1,5 +1,6 @@
 //! `hearth node add` and `hearth node remove`. Both say beforehand how failover will change.
 
+use crate::apply::recorded;
 use crate::args::{NodeAddOptions, NodeRemoveOptions};
 use crate::check::forecast;
 use crate::configure::{confirmed, section};
@@ -31,10 +32,15 @@ pub(crate) fn add(socket: &Path, options: &NodeAddOptions) -> Result<Exit, Troub
         };
         ucast.push((interface.to_owned(), address.to_owned()));
     }
-    let machine = options.ssh.as_deref().map(|host| join::look(host, &options.node, options.replace)).transpose()?;
-    announce(socket, &ListChange::Add { node: NodeName::new(&options.node), ucast: Vec::new() }, options.yes)?;
+    // The daemon refuses an address that cannot be parsed.
+    let addresses = ucast.iter().filter_map(|(interface, address)| Some((interface.clone(), address.parse().ok()?)));
+    let change = ListChange::Add { node: NodeName::new(&options.node), ucast: addresses.collect() };
+    let machine =
+        options.ssh.as_deref().map(|host| join::check_new_node(host, &change, options.replace)).transpose()?;
+    announce(socket, &change, options.yes)?;
     let request = Request::NodeAdd { node: options.node.clone(), ucast };
-    let mut reply = given(socket, &request, Duration::from_secs(options.timeout))?;
+    let mut reply =
+        recorded(socket, "hearth node add", || given(socket, &request, Duration::from_secs(options.timeout)))?;
     // The notes describe what `--ssh` does by itself.
     if let (Reply::Done { notes, .. }, true) = (&mut reply, machine.is_some()) {
         notes.clear();
@@ -47,7 +53,7 @@ pub(crate) fn add(socket: &Path, options: &NodeAddOptions) -> Result<Exit, Troub
 pub(crate) fn remove(socket: &Path, options: &NodeRemoveOptions) -> Result<Exit, Trouble> {
     announce(socket, &ListChange::Remove { node: NodeName::new(&options.node), addresses: Vec::new() }, options.yes)?;
     let request = Request::NodeRemove { node: options.node.clone() };
-    said(given(socket, &request, Duration::from_secs(options.timeout))?)
+    said(recorded(socket, "hearth node remove", || given(socket, &request, Duration::from_secs(options.timeout)))?)
 }
 
 /// Prints how failover will change. On a terminal, asks for confirmation if it gets weaker.

@@ -86,6 +86,18 @@ pub fn digest(config: &Config) -> (u64, u64) {
     (hash.0, resources(&config.resources, &config.model.rules, &config.model.graph, &config.addressing))
 }
 
+/// Returns a digest of the settings that each node reads from its own files, and that every possible owner needs. `None` if there
+/// are none. The arguments of hooks are left out, because they may differ between nodes.
+pub fn local_settings_digest(config: &Config) -> Option<u64> {
+    let mut hash = Fnv::new();
+    addressing(&mut hash, &config.addressing);
+    for (group, hooks) in &config.hooks {
+        hash.text(group.as_str());
+        hash.texts(hooks.iter().map(|hook| hook.program.as_str()));
+    }
+    Some(hash.0).filter(|value| *value != Fnv::new().0)
+}
+
 /// Adds nothing for files without these words, so that they mean the same to an older daemon.
 fn addressing(hash: &mut Fnv, addressing: &crate::Addressing) {
     for (id, provider) in &addressing.providers {

@@ -51,7 +51,7 @@ pub use budget::{
     slot_proof, speed_for, stop_budget, tiebreaker_every,
 };
 pub use crm::{crm_digest, other_device, placeholder_groups, to_crm, with_devices_of, without_devices};
-pub use digest::{digest, list_refusal, reload_refusals};
+pub use digest::{digest, list_refusal, local_settings_digest, reload_refusals};
 pub use edit::ListChange;
 pub use failing::failure_policy;
 pub use haresources::{

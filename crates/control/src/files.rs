@@ -24,6 +24,28 @@ pub struct ConfigFiles {
     pub crm: Option<String>,
     /// The permission bits by file name, so that a file with a password stays private on every node.
     pub modes: BTreeMap<String, u32>,
+    /// The other files that these refer to, by their paths relative to the configuration directory.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub referenced: BTreeMap<String, ReferencedFile>,
+}
+
+/// A script or another file that the configuration refers to.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct ReferencedFile {
+    /// Its bytes, in hexadecimal.
+    pub hex: String,
+    /// Its permission bits.
+    pub mode: u32,
+    /// The digests of its earlier contents. A node with any other contents keeps them.
+    pub replaces: Vec<String>,
+    /// Whether it was edited on the node that applied it.
+    pub is_edited: bool,
+}
+
+impl fmt::Debug for ReferencedFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ReferencedFile").finish_non_exhaustive()
+    }
 }
 
 impl ConfigFiles {
@@ -31,6 +53,17 @@ impl ConfigFiles {
     pub fn texts(&self) -> [(&'static str, Option<&str>); 3] {
         let [ha_cf, haresources, crm] = [&self.ha_cf, &self.haresources, &self.crm].map(Option::as_deref);
         [("ha.cf", ha_cf), ("haresources", haresources), ("resources.crm", crm)]
+    }
+
+    /// Returns the total size of the texts, in bytes.
+    pub fn size(&self) -> usize {
+        self.texts().iter().filter_map(|(_, text)| text.map(str::len)).sum()
+    }
+
+    /// Returns true if both have the same referenced files with the same bytes.
+    pub fn has_referenced_of(&self, other: &ConfigFiles) -> bool {
+        let [own, others] = [self, other].map(|it| it.referenced.iter().map(|(path, file)| (path, &file.hex)));
+        own.eq(others)
     }
 }
 
@@ -59,6 +92,8 @@ pub enum FileOperation {
     Fetch(u64),
     /// Reads the files that the node is running, or has installed for its next start. Answered by [`FileResult::Running`].
     Running,
+    /// Adds the node's copies of the files that these refer to. Answered by [`FileResult::Running`].
+    Attach(ConfigFiles),
     /// Asks whether the node has installed a version. Answered by [`FileResult::Progress`].
     Progress(u64),
     /// Lists the numbers in authkeys. Answered by [`FileResult::Keys`].
@@ -143,6 +178,12 @@ pub struct FileCheck {
     pub has_key_edits: bool,
     /// The warnings about the files, rendered.
     pub warnings: Vec<String>,
+    /// The referenced files that would be written, each with its present contents.
+    #[serde(default)]
+    pub copies: BTreeMap<String, Option<ReferencedFile>>,
+    /// The referenced files that have other contents here, and would be kept.
+    #[serde(default)]
+    pub differing: Vec<String>,
 }
 
 /// How far a node has come with a version.
@@ -172,4 +213,13 @@ pub struct History {
     pub is_current: bool,
     /// Whether, in addition, every removed resource has stopped.
     pub is_settled: bool,
+    /// Whether the protocol version in use verifies and reverts changes.
+    #[serde(default)]
+    pub can_revert: bool,
+    /// Whether the cluster has yet to keep or revert the latest change.
+    #[serde(default)]
+    pub is_verifying: bool,
+    /// The log index of the latest change and the reason, if that change was reverted.
+    #[serde(default)]
+    pub last_revert: Option<(u64, String)>,
 }

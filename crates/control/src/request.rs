@@ -90,6 +90,9 @@ pub enum Request {
     CommitVersion {
         /// The version.
         version: hearth_types::ConfigVersion,
+        /// Returns to the previous version if a group that is running fails with this one.
+        #[serde(default, skip_serializing_if = "core::ops::Not::not")]
+        may_revert: bool,
     },
     /// Carries out an operation on the files of a node. The runtime handles it, and answers with [`crate::Reply::Files`].
     Files {
@@ -159,6 +162,9 @@ pub enum Request {
         before: u64,
         /// The new one, without fence devices.
         text: String,
+        /// The text that it was made from, which is restored if a group that is running fails with the new one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        previous: Option<String>,
     },
     /// Monitors and recovery rest, or go on: people work on something.
     Maintenance {

@@ -61,7 +61,7 @@ impl Controller {
 
     /// Compares `config` with the resources that the cluster runs. `lacking` lists its resources that could not start here.
     pub fn review(&self, config: &Config, lacking: &BTreeSet<ResourceId>) -> Review {
-        review(&self.node.cluster, config, lacking)
+        review(&self.node.cluster, &self.node.dc, config, lacking)
     }
 
     /// Whether bytes that came over the channel of a peer are something that a peer says. Changes nothing.

@@ -39,6 +39,7 @@ mod report;
 mod requests;
 mod resources;
 mod start;
+mod verifier;
 
 pub use admin::review::{Precedence, Review};
 pub use agreement::persist_barrier::{Next, PersistBarrier, overtakes};

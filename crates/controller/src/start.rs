@@ -150,6 +150,7 @@ pub(crate) fn begin(start: Start) -> Result<Node, StartError> {
         node_changes: NodeChanges::default(),
         rewriting: Rewriting::default(),
         installer: crate::admin::versions::Installer::default(),
+        verifier: None,
         requests: Requests::default(),
         due: (now, TimerKind::Keepalive),
         idle: Default::default(),

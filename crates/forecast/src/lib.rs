@@ -8,6 +8,7 @@
 
 extern crate alloc;
 
+mod change;
 mod preview;
 mod readiness;
 mod risk;
@@ -25,6 +26,7 @@ use hearth_control::LossView;
 use hearth_scheduler::{Alive, Blocker, Destination, confined_groups, destinations};
 use hearth_types::{GroupId, GroupSpec, NodeName};
 
+pub use change::stranded_by;
 pub use preview::Preview;
 pub use readiness::{CANNOT_FENCE, CANNOT_LOCK, NO_CARRIER, Watchdog, cannot_fence_value};
 pub use risk::Risk;

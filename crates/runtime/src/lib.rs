@@ -75,7 +75,7 @@ mod watchdog;
 pub use daemon::run;
 #[doc(hidden)]
 pub use deploy::receive_frames;
-pub use deploy::{config_files, random_bytes, with_files};
+pub use deploy::{config_files, random_bytes, referenced_files, with_files};
 pub use fence_timeouts::read_fence_timeouts;
 pub use fences::foreseen as foreseen_fences;
 pub use hearth_agents::http;

@@ -90,7 +90,7 @@ impl Main {
         let (main, requests) = tokio::sync::mpsc::channel(1);
         // The files were parsed a moment ago. If they have gone since, `hearth apply` shows all of their text as new.
         let running = crate::setup::sources(&folders, node.as_deref()).unwrap_or_default();
-        let deploy = Deploy::new(&config, running, &folders.state, post.clone(), main.clone());
+        let deploy = Deploy::new(&config, running, &folders, post.clone(), main.clone());
         tokio::spawn(askers.clone().watch_availability(post.clone(), folders.state.clone(), folders.run.clone()));
         tokio::spawn(control::serve(listener, askers.clone(), post.clone(), main));
         tokio::spawn(async {

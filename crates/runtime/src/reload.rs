@@ -5,7 +5,7 @@ mod job;
 
 pub(crate) use job::{Edit, Job, Outcome};
 
-use crate::deploy::{config_files, edit, with_files};
+use crate::deploy::{config_files, edit, referenced, with_files};
 use crate::files::{self, NOT_STARTED};
 use crate::log::Opened;
 use crate::media::{self, Ready};
@@ -69,7 +69,14 @@ impl Fresh {
         let mut sources = sources(folders, running.node.as_deref()).map_err(of_a_reload)?;
         let (edit, mut check) = (job.edit.as_ref(), FileCheck::default());
         let write = edit.map(|edit| apply_edit(running, edit, &mut sources, &mut check)).transpose()?.flatten();
-        let system = files::System::new(&folders.config);
+        let mut system = files::System::new(&folders.config);
+        if let Some(Edit::Check(files) | Edit::Version { files, .. }) = edit {
+            referenced::Comparison { copies: check.copies, differing: check.differing } =
+                referenced::compare(folders, files);
+            for (path, file) in files.referenced.iter().filter(|(path, _)| check.copies.contains_key(*path)) {
+                system.assume(folders.config.join(path), referenced::bytes(file).unwrap_or_default(), file.mode);
+            }
+        }
         let read = hearth_config::parse(&sources, &system);
         let blockers: Vec<_> = read.complaints.iter().filter(|complaint| complaint.blocks_changes()).cloned().collect();
         let (config, notes) = evaluated(&sources, read).map_err(of_a_reload)?;
@@ -142,7 +149,11 @@ impl Fresh {
         let (fresh, job) = opened.map_err(|error| failed(&error))?;
         let mut fresh = fresh?;
         if matches!(job.edit, Some(Edit::Check(_))) || (job.edit.is_none() && !job.force) {
-            fresh.check.failing_checks = try_new_checks(&graph, &anycast, &fresh.config, &folders).await;
+            let mut failing = try_new_checks(&graph, &anycast, &fresh.config, &folders).await;
+            // The program of such a check has not been copied yet.
+            let programs = || fresh.check.copies.keys().filter_map(|path| path.rsplit('/').next());
+            failing.retain(|name, _| programs().all(|program| !name.contains(program)));
+            fresh.check.failing_checks = failing;
         }
         let (answer, answered) = tokio::sync::oneshot::channel();
         let (keys_gone, lacking) = (keys_gone(&keys, &fresh.config.keys), std::mem::take(&mut fresh.lacking));

@@ -101,6 +101,8 @@ pub struct Layout {
     pub duties: Vec<std::sync::Arc<Config>>,
     /// Whether the operator changes the files with `hearth apply`, instead of editing and reloading them on each node.
     pub applies: bool,
+    /// Whether `hearth apply` lets the cluster revert a harmful change.
+    pub reverts: bool,
     /// What follows when something fails while it runs.
     pub failing: FailurePolicy,
     /// Packets are really sealed and opened, so that corruption is of bytes.
@@ -166,6 +168,7 @@ impl Layout {
             haresources: None,
             duties: Vec::new(),
             applies: false,
+            reverts: true,
             failing: FailurePolicy::default(),
             sealed: false,
             drift: false,

@@ -40,21 +40,27 @@ impl World {
             return self.tell("apply cannot reach every online node");
         }
 
-        let id = self.next_key();
-        self.site.versions.insert(id, variant);
-        for other in online {
-            self.site.machines[other].versions.stored.insert(id);
+        let running = self.site.machines[node].variant;
+        let latest = history.versions.last();
+        let mut number = latest.map_or(0, |latest| latest.number);
+        let may_revert = history.can_revert && history.is_current && self.site.layout.reverts;
+        let is_saved = latest.and_then(|latest| self.site.versions.get(&latest.id)) == Some(&running);
+        let saved = (may_revert && !is_saved).then_some((VersionKind::Saved, running));
+        for (kind, files) in saved.into_iter().chain([(VersionKind::Applied, variant)]) {
+            let id = self.next_key();
+            self.site.versions.insert(id, files);
+            for other in &online {
+                let stored = &mut self.site.machines[*other].versions.stored;
+                stored.extend(latest.filter(|_| is_saved).map(|latest| latest.id).into_iter().chain([id]));
+            }
+
+            number += 1;
+            let (by, comment) = ("root".into(), format!("files {files}"));
+            let node_name = self.site.layout.names[node].clone();
+            let version = ConfigVersion { number, id, kind, by, node: node_name, wall_ms: 0, comment };
+            let may_revert = may_revert && kind.is_installed() && variant != running;
+            self.request(node, Request::CommitVersion { version, may_revert });
         }
-        let version = ConfigVersion {
-            number: history.versions.last().map_or(1, |latest| latest.number + 1),
-            id,
-            kind: VersionKind::Applied,
-            by: "root".into(),
-            node: self.site.layout.names[node].clone(),
-            wall_ms: 0,
-            comment: format!("files {variant}"),
-        };
-        self.request(node, Request::CommitVersion { version });
     }
 
     /// Handles [`hearth_controller::Output::InstallVersion`].

@@ -45,9 +45,15 @@ impl Daemon {
             Script::Answers(lines) | Script::Hangs(lines) => lines,
         };
         let thread = std::thread::spawn(move || {
-            let (mut stream, _) = listener.accept().expect("accept");
-            let mut request = String::new();
-            BufReader::new(stream.try_clone().expect("clone")).read_line(&mut request).expect("read");
+            let (mut stream, request) = loop {
+                let (stream, _) = listener.accept().expect("accept");
+                let mut request = String::new();
+                BufReader::new(stream.try_clone().expect("clone")).read_line(&mut request).expect("read");
+                // Commands that change files try to add to the history, and must work without it.
+                if !request.starts_with(r#"{"request":"history""#) {
+                    break (stream, request);
+                }
+            };
             if request.is_empty() {
                 return Vec::new();
             }

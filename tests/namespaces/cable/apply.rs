@@ -19,11 +19,11 @@ fn run(bench: &Bench, node: &str, words: &[&str], code: i32) -> String {
     text
 }
 
-fn file(bench: &Bench, node: &str, name: &str) -> String {
+pub fn file(bench: &Bench, node: &str, name: &str) -> String {
     std::fs::read_to_string(bench.cluster.lab.room(node).join("ha.d").join(name)).unwrap()
 }
 
-fn edit(bench: &Bench, node: &str, name: &str, change: impl FnOnce(String) -> String) {
+pub fn edit(bench: &Bench, node: &str, name: &str, change: impl FnOnce(String) -> String) {
     let text = change(file(bench, node, name));
     std::fs::write(bench.cluster.lab.room(node).join("ha.d").join(name), text).unwrap();
 }
@@ -219,7 +219,7 @@ fn keys_and_passwords_travel_unseen() {
 }
 
 /// Serves one "port" with its second argument, fails to start with `bad`, and takes a moment to stop.
-const SERVER: &str = "#!/bin/sh\ncase $2 in\n\
+pub const SERVER: &str = "#!/bin/sh\ncase $2 in\n\
     start) [ $1 != bad ] && [ ! -e /mnt/ha.d/port ] && echo $1 >/mnt/ha.d/port;;\n\
     stop) sleep 0.3; rm -f /mnt/ha.d/port;;\n\
     status) [ -e /mnt/ha.d/port ] && echo running || { echo stopped; exit 3; };;\nesac\n";
@@ -298,4 +298,79 @@ fn an_edit_keeps_a_stop_and_does_not_end_maintenance() {
     edit(&bench, "a", "haresources", |text| text.replace("server::two", ""));
     assert!(run(&bench, "a", &["apply", "--yes"], 6).contains("running in maintenance"));
     assert_eq!(file(&bench, "a", "port"), "two\n");
+}
+
+/// Harm: the service stays down because the operator's ssh connection has ended before the revert.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_change_is_reverted_after_its_command_has_ended() {
+    let bench = with_server();
+    let good = file(&bench, "a", "haresources");
+    edit(&bench, "a", "haresources", |text| text.replace("::one", "::bad"));
+    assert!(run(&bench, "a", &["apply", "--yes", "--timeout", "1"], 2).contains("Version 2 is installed"));
+    bench.wait("b", "the change is reverted", |status| {
+        status.health == "ok"
+            && status.notes.iter().any(|note| note.contains("was reverted, because shop has not started"))
+    });
+    assert_eq!([file(&bench, "a", "haresources"), file(&bench, "b", "haresources")], [good.clone(), good]);
+}
+
+/// Harm: a second rollback applies the change again that the first one has undone, or skips the change of a reload.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn each_rollback_goes_one_change_further_back() {
+    let bench = Bench::address("");
+    edit(&bench, "a", "haresources", |text| text + SECOND);
+    run(&bench, "a", &["reload"], 0);
+    edit(&bench, "a", "haresources", |text| text + THIRD);
+    run(&bench, "a", &["apply", "--yes"], 0);
+    assert!(run(&bench, "b", &["history"], 0).contains("hearth reload"));
+    for groups in [2, 1] {
+        run(&bench, "b", &["rollback", "--yes"], 0);
+        await_groups(&bench, "a", groups);
+    }
+    assert!(run(&bench, "b", &["rollback", "--yes"], 2).contains("no earlier version"));
+}
+
+/// Harm: the standby lacks a script, or has last month's, which nobody notices before the failover.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn scripts_reach_every_node_unless_they_differ_on_purpose() {
+    let bench = with_server();
+    let script = |node, name: &str| file(&bench, node, &format!("resource.d/{name}"));
+    let directory = bench.cluster.lab.room("a").join("ha.d/resource.d");
+    std::fs::copy(directory.join("server"), directory.join("mail")).unwrap();
+    edit(&bench, "a", "resource.d/mail", |text| text.replace("/port", "/mail-port"));
+    edit(&bench, "a", "haresources", |text| text + "b mail::one\n");
+    assert!(run(&bench, "a", &["apply", "--dry-run"], 0).contains("resource.d/mail to b"));
+    run(&bench, "a", &["apply", "--yes"], 0);
+    assert_eq!(file(&bench, "b", "mail-port"), "one\n");
+
+    edit(&bench, "a", "resource.d/server", |text| text + "# second edition\n");
+    run(&bench, "a", &["apply", "--yes"], 0);
+    assert_eq!(script("b", "server"), script("a", "server"));
+    run(&bench, "b", &["rollback", "--yes"], 0);
+    assert_eq!([script("a", "server"), script("b", "server")], [SERVER; 2]);
+
+    edit(&bench, "b", "resource.d/server", |text| text + "# only on b\n");
+    edit(&bench, "a", "resource.d/server", |text| text + "# third edition\n");
+    assert!(run(&bench, "a", &["apply", "--yes"], 1).contains("resource.d/server differs on b"));
+    assert!(script("b", "server").ends_with("# only on b\n"));
+}
+
+/// Harm: a standby that was not reloaded takes a group over without its hook, under a healthy status.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn the_status_warns_while_only_one_node_has_loaded_a_hook() {
+    let bench = Bench::address("");
+    for node in ["a", "b"] {
+        edit(&bench, node, "haresources", |text| text.replace('\n', " notify::/bin/true\n"));
+    }
+    run(&bench, "a", &["reload"], 0);
+    for node in ["a", "b"] {
+        bench
+            .wait(node, "it warns", |status| status.health == "degraded" && status.summary.contains("different hooks"));
+    }
+    run(&bench, "b", &["reload"], 0);
+    bench.wait("a", "it is healthy", |status| status.health == "ok");
 }

@@ -68,3 +68,28 @@ fn a_change_is_in_every_file_or_in_none() {
     bench.cluster.start("b").unwrap();
     holds(&bench, &["vip "], &["vip51", "vip52"]);
 }
+
+/// Harm: a wrong constraint or parameter in `hearth configure` leaves a running service down.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_change_that_would_stop_a_group_is_refused_or_reverted() {
+    let bench =
+        Bench::cold(Files { crm: Some(VIP.into()), haresources: String::new(), ..Files::default() }, UDP).warm();
+    bench.wait("a", "the protocol can revert", |status| status.wire >= Some(7));
+    let bans = "location not-a vip -inf: a\nlocation not-b vip -inf: b\n";
+    let (code, said) = load(&bench, "a", bans, &["--update"]);
+    assert!(code == Some(6) && said.contains("vip would stop"), "{code:?}: {said}");
+
+    let (code, said) = load(&bench, "b", &VIP.replace("eth0", "eht0"), &[]);
+    assert!(code == Some(2) && said.contains("was reverted"), "{code:?}: {said}");
+    holds(&bench, &["nic=eth0"], &["eht0"]);
+
+    std::fs::write(bench.cluster.lab.room("a").join("ha.d/resources.crm"), format!("{VIP}{bans}")).unwrap();
+    for command in [&["reload"][..], &["apply", "--yes", "-d", "/mnt/ha.d"]] {
+        let output = bench.cluster.hearth("a", command).unwrap();
+        assert!(String::from_utf8_lossy(&output.stderr).contains("vip would stop"), "{command:?}: {output:?}");
+    }
+    std::fs::write(bench.cluster.lab.room("a").join("ha.d/resources.crm"), VIP).unwrap();
+    assert_eq!(load(&bench, "a", bans, &["--update", "--force"]).0, Some(0));
+    bench.wait("b", "it has stopped", |status| status.groups[0].state == "stopped");
+}

@@ -53,6 +53,8 @@ fn kind(entry: &Entry) -> &'static str {
         Entry::Maintain { .. } => "maintain",
         Entry::Rewrite { .. } => "rewrite",
         Entry::Version { .. } => "version",
+        Entry::Verify { .. } => "verify",
+        Entry::Verified { .. } => "verified",
         Entry::Aged { .. } => "aged",
         Entry::RaiseWire { .. } => "raise the wire version",
         Entry::Epoch { .. } => "epoch",
@@ -60,7 +62,7 @@ fn kind(entry: &Entry) -> &'static str {
     }
 }
 
-const KINDS: usize = 36;
+const KINDS: usize = 38;
 
 fn attribute(of: Holder) -> Vec<AttributeChange> {
     vec![AttributeChange { of, name: "x".into(), value: Some("1".into()) }]
@@ -145,6 +147,8 @@ fn entries(it: &Cluster) -> Vec<(&'static str, Entry)> {
         ("", Entry::Limit { group: "10.0.0.1".into(), from: Some("web".into()), reason: "test".into() }),
         ("", Entry::Graph { digest: it.0.digest, source: Default::default() }),
         ("", rewrite(request(1))),
+        ("", Entry::Verify { fallback: Fallback::BeforeVersion { number: 1, id: 7 } }),
+        ("", Entry::Verified { began: it.0.applied, harm: None, wall_ms: 0 }),
         ("of it", Entry::Aged { resource: "web".into(), node: name(), action: OpAction::Start, index: it.0.applied }),
         ("that it cannot speak", Entry::RaiseWire { version: it.0.wire_version + 1, stated: speaks(9) }),
         ("with it", Entry::Epoch { name: next.clone(), voters: with(&without, identity), permit: None }),

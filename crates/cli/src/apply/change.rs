@@ -2,17 +2,18 @@
 
 use super::ChangeOptions;
 use super::cluster::Cluster;
+use super::copies;
 use super::diff::{changed_files, unified};
+use super::guards::{check_bridge, refuse_objections, refuse_risks, validate};
 use super::install::{Installed, install};
 use crate::configure::{Plan, confirmed, section};
 use crate::page::{clean_lines, write_out};
 use crate::trouble::{Exit, Trouble};
 use hearth_config::{Bridge, Config, Sources};
-use hearth_control::{CONFIG_BYTES_MAX, ConfigFiles, FileCheck};
+use hearth_control::ConfigFiles;
 use hearth_runtime::{files, with_files};
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::Duration;
 
 /// The longest comment in the history, in characters.
 const COMMENT_MAX: usize = 200;
@@ -43,6 +44,8 @@ pub(super) struct Change {
     /// Why the change would be refused, which a dry run reports after its diff.
     conflict: Option<String>,
     diff: String,
+    /// The referenced files that will be copied, a line each.
+    copies: Vec<String>,
     failover: Vec<String>,
     notes: Vec<String>,
     warnings: Vec<String>,
@@ -77,7 +80,7 @@ pub(super) fn run(cluster: &Cluster<'_>, goal: Goal, options: &ChangeOptions) ->
         if !options.yes {
             require_unchanged(cluster, &change)?;
         }
-        installed = Some(install(cluster, &change, Duration::from_secs(options.timeout))?);
+        installed = Some(install(cluster, &change, options)?);
     }
     match &installed {
         _ if options.json => write_out(&json(cluster, Some(&change), installed.as_ref(), options))?,
@@ -138,22 +141,16 @@ pub(super) fn require_same_nodes(
 fn review(cluster: &Cluster<'_>, goal: Goal, options: &ChangeOptions) -> Result<Option<Change>, Trouble> {
     let refusal = |text: String| Trouble::new(Exit::Configuration, text);
     let Goal { files, comment, is_rollback } = goal;
-    let size: usize = files.texts().iter().filter_map(|(_, text)| text.map(str::len)).sum();
-    if size > CONFIG_BYTES_MAX {
-        let trouble =
-            refusal(format!("the files have {} KiB, and the limit is {}", size >> 10, CONFIG_BYTES_MAX >> 10));
-        return Err(trouble.help("copy them to every node, and run `hearth reload` on each"));
-    }
-    let checks = cluster.check(&files)?;
-    if checks.iter().any(|(node, check)| *node == cluster.history.local && check.has_key_edits) {
-        let trouble = refusal("authkeys was edited, and this command does not distribute keys".to_owned());
-        return Err(trouble.help("undo the edit and use `hearth key rotate`, or load it with `hearth reload`"));
-    }
+    let checks = validate(cluster, &files)?;
     let running: Vec<(&str, ConfigFiles)> =
         cluster.nodes().map(|node| Ok((node, cluster.running(node)?))).collect::<Result<_, Trouble>>()?;
     let overwrites_edits = checks.iter().any(|(_, check)| check.overwrites_edits);
-    if running.iter().all(|(_, it)| *it == files) && cluster.history.is_current && !(overwrites_edits && options.force)
-    {
+    let copies = copies::planned(&files, &checks, &cluster.history.offline);
+    let is_running = running.iter().all(|(_, it)| *it == files) && cluster.history.is_current && copies.is_empty();
+    if is_running && !(overwrites_edits && options.force) {
+        if !options.json {
+            write_out(&section("note", &copies::kept(&checks)))?;
+        }
         return Ok(None);
     }
     // A dry run must show its diff even if two nodes have edits, because the refusal refers the operator to it.
@@ -203,82 +200,37 @@ fn review(cluster: &Cluster<'_>, goal: Goal, options: &ChangeOptions) -> Result<
         let failure = |(name, reason)| format!("{name} fails on {node} ({reason}), so its group will not run there");
         notes.extend(check.failing_checks.iter().map(failure));
     }
-    let names: BTreeSet<&str> = running.iter().flat_map(|(_, old)| changed_files(old, &files)).collect();
+    notes.extend(copies::kept(&checks));
+    let mut names: BTreeSet<&str> = running.iter().flat_map(|(_, old)| changed_files(old, &files)).collect();
+    names.extend(copies.iter().map(|(path, _)| path.as_str()));
     let names = if names.is_empty() { "no file changed".to_owned() } else { Vec::from_iter(names).join(", ") };
     let warnings: BTreeSet<&String> = checks.iter().flat_map(|(_, check)| &check.warnings).collect();
-    // Heartbeat paths and nodes change in steps that cannot be reversed at once.
-    let may_revert = !options.force && !options.no_revert && bridge.is_none() && changes_nodes.is_none();
+    let plan = Plan::of(cluster.socket, &options.directory, &config)?;
+    plan.refuse_stranded(options.force)?;
+    let changes_resources =
+        old.as_ref().is_none_or(|old| hearth_config::digest(old).1 != hearth_config::digest(&config).1);
+    let is_reversible = changes_nodes.is_none() && restarts.is_empty() && cluster.history.can_revert;
+    let wants_revert = changes_resources && !options.force && !options.no_revert;
+    if wants_revert && !is_reversible {
+        notes.push("If a group fails with this change, the change will not be reverted automatically".to_owned());
+    }
     Ok(Some(Change {
         comment: crate::page::clean(&comment.unwrap_or(names)).chars().take(COMMENT_MAX).collect(),
-        before: ((*node).to_owned(), before.clone()),
+        before: ((*node).to_owned(), copies::with_replaced(cluster.with_referenced(before.clone()), &checks)),
+        copies: copies.into_iter().map(|(_, line)| line).collect(),
         running: running.iter().map(|(node, files)| ((*node).to_owned(), files.clone())).collect(),
         bridge,
         restart_reasons: restarts.into_iter().cloned().collect(),
-        plan: Plan::of(cluster.socket, &options.directory, &config)?,
+        plan,
         diff: diffs(&running, &files),
         failover: changes_nodes.map(|old| crate::node_list::forecast(old, &config).lines).unwrap_or_default(),
         notes,
         warnings: warnings.into_iter().cloned().collect(),
         conflict,
-        may_revert,
+        may_revert: wants_revert && is_reversible,
         files,
         config,
     }))
-}
-
-/// Refuses what is most likely a mistake. The first of `checks` is the local node's.
-fn refuse_risks(checks: &[(&str, FileCheck)], is_rollback: bool) -> Result<(), Trouble> {
-    let refusal = |text: String, help: String| {
-        Err(Trouble::new(Exit::Configuration, text).help(format!("{help}, or add --force")))
-    };
-    if let Some((local, check)) = checks.first().filter(|(_, check)| !is_rollback && !check.undone.is_empty()) {
-        let current = checks.iter().find(|(_, check)| check.is_current).map_or("a current node", |(node, _)| node);
-        let text = format!("the files on {local} are outdated, and would undo {}", check.undone.join(", "));
-        return refusal(text, format!("make the change on {current} and run `hearth apply` there"));
-    }
-    let mut missing = checks.iter().filter_map(|(_, check)| check.missing.as_ref());
-    let first = missing.next().into_iter().flatten();
-    if let Some(resource) = first.into_iter().find(|id| missing.clone().all(|others| others.contains(id))) {
-        let text = format!(
-            "no online node has the agent, program or interface of {resource}, so this change would stop a running resource"
-        );
-        return refusal(text, "correct the name or install what is missing".to_owned());
-    }
-    let mut failing =
-        checks.iter().filter(|(_, check)| check.missing.is_some()).map(|(_, check)| &check.failing_checks);
-    let mut first = failing.next().into_iter().flatten();
-    if let Some((name, reason)) = first.find(|(name, _)| failing.clone().all(|others| others.contains_key(*name))) {
-        let text = format!("the new check {name} fails on every online node ({reason}), so its group could not run");
-        return refusal(text, "correct the check or start what it tests".to_owned());
-    }
-    Ok(())
-}
-
-/// Returns the first objection of any node.
-pub(super) fn refuse_objections(checks: &[(&str, FileCheck)]) -> Result<(), Trouble> {
-    let Some((node, check)) = checks.iter().find(|(_, check)| !check.objections.is_empty()) else { return Ok(()) };
-    Err(Trouble::new(Exit::Configuration, format!("{node} refuses the files: {}", check.objections.join("\n"))))
-}
-
-/// Checks the intermediate step. `has_other_steps`: the change also needs a restart, or changes the node list.
-fn check_bridge(
-    cluster: &Cluster<'_>,
-    bridge: &Bridge,
-    before: &ConfigFiles,
-    has_other_steps: bool,
-) -> Result<(), Trouble> {
-    if has_other_steps {
-        let text =
-            "heartbeat paths and times cannot change together with the nodes, or with a setting that needs a restart";
-        return Err(Trouble::new(Exit::Configuration, text).help("apply these changes one after the other"));
-    }
-    if let Some(node) = cluster.history.offline.first().filter(|_| bridge.needs_all_nodes) {
-        let text = format!("{node} is offline, and with its old heartbeat paths or times it could not rejoin");
-        return Err(Trouble::new(Exit::Configuration, text).help(format!("start {node} first, or remove it")));
-    }
-    let step = ConfigFiles { ha_cf: Some(bridge.ha_cf.clone()), ..before.clone() };
-    let checked = cluster.check(&step).and_then(|checks| refuse_objections(&checks));
-    checked.map_err(|trouble| trouble.help(format!("this concerns the intermediate step: {}", bridge.description)))
 }
 
 /// Returns one diff for each set of nodes that are running the same files.
@@ -303,7 +255,10 @@ impl Change {
         let warnings: String =
             self.warnings.iter().map(|warning| format!("{}\n\n", clean_lines(warning.trim_end()))).collect();
         let diff = clean_lines(self.diff.trim_end());
-        let sections = section("steps", &self.steps()) + &self.plan.text() + &section("failover", &self.failover);
+        let sections = section("copies", &self.copies)
+            + &section("steps", &self.steps())
+            + &self.plan.text()
+            + &section("failover", &self.failover);
         format!("{warnings}{diff}\n\n{sections}{}", section("note", &self.notes))
     }
 }
@@ -322,6 +277,7 @@ fn json(
         "nodes": cluster.history.online,
         "offline": cluster.history.offline,
         "diff": change.map_or("", |it| &it.diff),
+        "copies": list(|it| it.copies.clone()),
         "steps": list(Change::steps),
         "plan": list(|it| it.plan.steps.clone()),
         "pauses": list(|it| it.plan.pauses.clone()),

@@ -56,6 +56,14 @@ impl Cluster<'_> {
         }
     }
 
+    /// Returns `files` with the local copies of the scripts and other files that they refer to. An older daemon has none.
+    pub(super) fn with_referenced(&self, files: ConfigFiles) -> ConfigFiles {
+        match self.on(&self.history.local, FileOperation::Attach(files.clone())) {
+            Ok(FileResult::Running(files)) => files,
+            _ => files,
+        }
+    }
+
     /// Checks `files` on every online node.
     pub(super) fn check(&self, files: &ConfigFiles) -> Result<Vec<(&str, FileCheck)>, Trouble> {
         let check = |node| match self.try_on(node, FileOperation::Check(files.clone()))? {

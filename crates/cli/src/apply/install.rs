@@ -1,19 +1,27 @@
 //! Commits the versions of a reviewed change, and waits until the nodes have installed them and the resources have followed.
 
-use super::change::{Change, refuse_objections};
+use super::ChangeOptions;
+use super::change::Change;
 use super::cluster::{Cluster, poll, random_id, unexpected};
-use super::verify::{Outcome, clear_new_failures, verify};
-use crate::connection::{PATIENCE, ask, misplaced};
+use super::guards::refuse_objections;
+use super::verify::{Observer, Outcome};
+use crate::connection::{ask, misplaced};
 use crate::page::clean;
 use crate::trouble::{Exit, Trouble};
 use hearth_control::{ConfigFiles, FileOperation, FileResult, Progress, Reply, Request};
 use hearth_types::{ConfigVersion, NodeName, VersionKind};
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 /// How long the cluster may take to commit a version, and a node to install it.
 const INSTALL_WITHIN: Duration = Duration::from_secs(30);
 /// New heartbeat paths get this long to come up, plus one deadtime.
 const PATHS_WITHIN: Duration = Duration::from_secs(5);
+
+/// How long the cluster may take to configure the resources that a node has loaded.
+const CURRENT_WITHIN: Duration = Duration::from_secs(2);
+/// The comment of a version that holds files which no command has recorded.
+pub(super) const UNRECORDED: &str = "the files that were running before the next version";
 
 /// The result of a change that was committed.
 pub(super) struct Installed {
@@ -38,19 +46,16 @@ impl Installed {
     }
 }
 
-/// Returns the comment of the version that reverts version `number`.
-pub(super) fn revert_comment(number: u64) -> String {
-    format!("automatic revert of version {number}")
-}
-
 /// Numbers and commits the versions of one change.
 struct Committer<'a> {
     cluster: &'a Cluster<'a>,
     latest: u64,
+    /// The cluster reverts the next version if a running group fails with it.
+    may_revert: bool,
 }
 
-/// Carries out `change`, and waits at most `timeout` for the resources.
-pub(super) fn install(cluster: &Cluster<'_>, change: &Change, timeout: Duration) -> Result<Installed, Trouble> {
+/// Carries out `change`, and waits for the resources.
+pub(super) fn install(cluster: &Cluster<'_>, change: &Change, options: &ChangeOptions) -> Result<Installed, Trouble> {
     let (node, before) = &change.before;
     let mut committer = Committer::after_saving(cluster, node, before)?;
     let local = &cluster.history.local;
@@ -68,57 +73,91 @@ pub(super) fn install(cluster: &Cluster<'_>, change: &Change, timeout: Duration)
                 .help(refusal.text));
         }
     }
-    let earlier = crate::status::fetch(cluster.socket, PATIENCE)?;
+    let observer = Observer::before_change(cluster.socket)?;
+    committer.may_revert = change.may_revert;
     committer.commit(VersionKind::Applied, local, &change.files, &change.comment)?;
     let number = committer.latest;
     if !change.restart_reasons.is_empty() {
         let summary = "It takes effect when you restart hearthd, on one node after the other.".to_owned();
         return Ok(Installed { number, problem: None, reverted_as: None, summary });
     }
-    let Outcome { summary, problem, is_harmful } = verify(cluster, &earlier, &change.plan.started_groups, timeout)?;
-    if !is_harmful || !change.may_revert {
-        return Ok(Installed { number, problem, reverted_as: None, summary });
-    }
 
-    committer.commit(VersionKind::Applied, local, before, &revert_comment(number))?;
-    clear_new_failures(cluster, &earlier)?;
-    let Outcome { summary, .. } = verify(cluster, &earlier, &Default::default(), timeout)?;
-    Ok(Installed { number, problem, reverted_as: Some(committer.latest), summary })
+    let (planned, timeout) = (Some(&change.plan.started_groups), Duration::from_secs(options.timeout));
+    let Outcome { summary, problem, is_reverted } = observer.wait(planned, timeout, !options.json)?;
+    let versions = Cluster::open(cluster.socket, false)?.history.versions;
+    let reverted_as = versions.last().filter(|_| is_reverted).map(|revert| revert.number);
+    Ok(Installed { number, problem, reverted_as, summary })
 }
 
-/// Adds the running files to the history before a change that `hearth apply` does not make, so that a rollback undoes only that change.
-/// Does nothing before the first version.
-pub(crate) fn save_running_files(socket: &std::path::Path) -> Result<(), Trouble> {
-    let cluster = Cluster::open(socket, true)?;
-    let local = &cluster.history.local;
-    if !cluster.history.versions.is_empty() && cluster.history.is_current {
-        Committer::after_saving(&cluster, local, &cluster.running(local)?)?;
-    }
-    Ok(())
+/// Runs a command that changes files without a version, and then adds its change to the history.
+///
+/// The change does not depend on the history, which needs root and quorum. The next `hearth apply` saves what is missing.
+pub(crate) fn recorded<T>(
+    socket: &Path,
+    name: &str,
+    command: impl FnOnce() -> Result<T, Trouble>,
+) -> Result<T, Trouble> {
+    let running = || -> Option<(Cluster<'_>, ConfigFiles)> {
+        let cluster = Cluster::open(socket, true).ok().filter(|cluster| cluster.history.can_revert)?;
+        let files = cluster.with_referenced(cluster.running(&cluster.history.local).ok()?);
+        Some((cluster, files))
+    };
+    let before = running();
+    let result = command()?;
+
+    let record = || -> Option<()> {
+        let (earlier, before) = before?;
+        let (_, after) = running().filter(|(_, after)| *after != before)?;
+        let if_current = || Ok(Some(Cluster::open(socket, true)?).filter(|it| it.history.is_current).ok_or(()));
+        let cluster = poll(CURRENT_WITHIN, if_current).ok()?.ok()?;
+        let local = &cluster.history.local;
+        let mut committer = Committer::new(&cluster);
+        if committer.latest_files().ok()?.is_some_and(|(_, files)| files == after) {
+            return None;
+        }
+        if earlier.history.is_current {
+            committer = Committer::after_saving(&cluster, local, &before).ok()?;
+        }
+        committer.commit(VersionKind::Saved, local, &after, name).ok()
+    };
+    record();
+    Ok(result)
 }
 
 impl<'a> Committer<'a> {
-    /// Commits the `running` files of `node` as a saved version, unless they are the latest version already.
+    fn new(cluster: &'a Cluster<'a>) -> Committer<'a> {
+        let latest = cluster.history.versions.last().map_or(0, |version| version.number);
+        Committer { cluster, latest, may_revert: false }
+    }
+
+    /// Returns the id and the files of the latest version at the beginning of the command, if an online node has them.
+    fn latest_files(&self) -> Result<Option<(u64, ConfigFiles)>, Trouble> {
+        let Some(latest) = self.cluster.history.versions.last() else { return Ok(None) };
+        Ok(self.cluster.fetch(latest)?.map(|files| (latest.id, files)))
+    }
+
+    /// Makes the `running` files of `node` the latest version, and stores them on every online node, so that a revert finds them.
     fn after_saving(cluster: &'a Cluster<'a>, node: &str, running: &ConfigFiles) -> Result<Committer<'a>, Trouble> {
-        let latest = cluster.history.versions.last();
-        let mut committer = Committer { cluster, latest: latest.map_or(0, |version| version.number) };
-        if latest.map(|version| cluster.fetch(version)).transpose()?.flatten().as_ref() != Some(running) {
-            committer.commit(
-                VersionKind::Saved,
-                node,
-                running,
-                "the files that were running before the next version",
-            )?;
+        let mut committer = Committer::new(cluster);
+        match committer.latest_files()? {
+            Some((id, files)) if files == *running && files.has_referenced_of(running) => {
+                committer.store(id, &files)?
+            }
+            _ => committer.commit(VersionKind::Saved, node, running, UNRECORDED)?,
         }
         Ok(committer)
+    }
+
+    fn store(&self, id: u64, files: &ConfigFiles) -> Result<(), Trouble> {
+        self.cluster
+            .nodes()
+            .try_for_each(|node| self.cluster.on(node, FileOperation::Store(id, files.clone())).map(drop))
     }
 
     /// Stores `files` on the online nodes, commits them as the next version, and waits until those nodes have installed it.
     fn commit(&mut self, kind: VersionKind, node: &str, files: &ConfigFiles, comment: &str) -> Result<(), Trouble> {
         let (cluster, id, number) = (self.cluster, random_id()?, self.latest + 1);
-        for node in cluster.nodes() {
-            cluster.on(node, FileOperation::Store(id, files.clone()))?;
-        }
+        self.store(id, files)?;
         let wall_ms = SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_millis() as u64);
         let version = ConfigVersion {
             number,
@@ -129,7 +168,7 @@ impl<'a> Committer<'a> {
             wall_ms,
             comment: comment.to_owned(),
         };
-        match ask(cluster.socket, &Request::CommitVersion { version }, INSTALL_WITHIN)? {
+        match ask(cluster.socket, &Request::CommitVersion { version, may_revert: self.may_revert }, INSTALL_WITHIN)? {
             Reply::Done { .. } => {}
             other => return Err(misplaced(&other)),
         }
@@ -144,7 +183,13 @@ impl<'a> Committer<'a> {
     }
 
     fn await_installed(&self, node: &str, id: u64) -> Result<(), Trouble> {
+        let is_replaced = || {
+            let versions = Cluster::open(self.cluster.socket, false)?.history.versions;
+            Ok::<_, Trouble>(versions.iter().any(|it| it.number > self.latest && it.kind.is_installed()))
+        };
         let progress = || match self.cluster.try_on(node, FileOperation::Progress(id))? {
+            // A slow node skips a version that has been reverted meanwhile.
+            _ if self.may_revert && is_replaced()? => Ok(Ok(())),
             Ok(FileResult::Progress(Progress::Installed)) => Ok(Ok(())),
             Ok(FileResult::Progress(Progress::Pending)) => Ok(Err("the installation has not begun".to_owned())),
             Ok(FileResult::Progress(Progress::Failed(reason))) | Err(reason) => Ok(Err(reason)),

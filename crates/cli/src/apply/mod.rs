@@ -1,19 +1,22 @@
 //! `hearth apply`, `rollback`, `history` and `key rotate`: changes of the files on all nodes.
 //!
-//! The command checks and sequences a change. Each daemon installs the latest committed version by itself (R-JOIN-6), so the
-//! command may be interrupted at any point, and running it again completes the change.
+//! The command checks and sequences a change. The daemons install the latest committed version (R-JOIN-6), and keep or revert
+//! it (R-JOIN-7), so the command may be interrupted at any point.
 
 mod change;
 mod cluster;
+mod copies;
 mod diff;
+mod guards;
 mod history;
 mod install;
 mod keys;
 mod verify;
 
 pub(crate) use history::{history, rollback};
-pub(crate) use install::save_running_files;
+pub(crate) use install::recorded;
 pub(crate) use keys::key;
+pub(crate) use verify::Observer;
 
 use crate::trouble::{Exit, Trouble};
 use clap::{Args, Subcommand};
@@ -39,7 +42,7 @@ pub(crate) struct ApplyOptions {
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
 pub(crate) struct RollbackOptions {
-    /// A number from `hearth history` [default: the latest version that differs from the running files]
+    /// A number from `hearth history` [default: the one before the latest change that has not been undone]
     version: Option<u64>,
     #[command(flatten)]
     how: ChangeOptions,
@@ -53,7 +56,7 @@ struct ChangeOptions {
     /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
-    /// Proceed even if a resource could not start, a newer change would be undone or edits would be lost; implies --no-revert
+    /// Proceed even if a running group would stop, a newer change would be undone or edits would be lost; implies --no-revert
     #[arg(long)]
     force: bool,
     /// Keep the change even if a group that was running fails with it
@@ -90,5 +93,6 @@ pub(crate) enum KeyCommand {
 pub(crate) fn apply(socket: &Path, options: &ApplyOptions) -> Result<Exit, Trouble> {
     let files = config_files(&change::read(&options.how.directory)?);
     let cluster = cluster::Cluster::open(socket, true)?;
+    let files = cluster.with_referenced(files);
     change::run(&cluster, change::Goal { files, comment: options.message.clone(), is_rollback: false }, &options.how)
 }

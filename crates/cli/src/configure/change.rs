@@ -4,7 +4,8 @@
 use super::masks::{masked, restored};
 use super::merge::{Difference, How, differences, merged};
 use super::text::{Key, lines_of, updated, with};
-use super::{ChangeOptions, read};
+use super::{ChangeOptions, Plan, read};
+use crate::apply::{Observer, recorded};
 use crate::connection::{Connection, Heard, said};
 use crate::page::{clean, write_out};
 use crate::trouble::{Exit, Trouble};
@@ -20,6 +21,8 @@ use std::time::{Duration, Instant};
 
 /// How long the nodes may take to write and read their files.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(60);
+/// How long the command waits for the groups that the change restarts. The cluster continues to verify it afterwards.
+const VERIFIED_WITHIN: Duration = Duration::from_secs(300);
 /// How long the change of somebody else may take to arrive in the file here.
 const ARRIVES_WITHIN: Duration = Duration::from_secs(5);
 /// Others who were faster, one after the other.
@@ -57,13 +60,13 @@ fn text_of(path: &Path) -> Result<(String, String), Trouble> {
 
 pub(super) fn load(socket: &Path, file: &Path, update: bool, how: &ChangeOptions) -> Result<Exit, Trouble> {
     let change = Change::from_file(socket, file, update, &how.directory)?;
-    change.make(how.yes, file != Path::new("-"))
+    change.make(how, file != Path::new("-"))
 }
 
 pub(super) fn diff(socket: &Path, file: &Path, update: bool, directory: &Path) -> Result<Exit, Trouble> {
     let change = Change::from_file(socket, file, update, directory)?;
     let checked = change.checked()?;
-    if !change.tells(&checked)? {
+    if change.tells(&checked)?.is_none() {
         write_out("nothing differs\n")?;
     }
     Ok(Exit::Done)
@@ -72,7 +75,7 @@ pub(super) fn diff(socket: &Path, file: &Path, update: bool, directory: &Path) -
 /// Adds a definition, or puts it in the place of the one with its name.
 pub(super) fn add(socket: &Path, words: &[String], how: &ChangeOptions) -> Result<Exit, Trouble> {
     let text = super::text::line_of(words) + "\n";
-    Change::from_text(socket, ("definition".to_owned(), text), true, &how.directory)?.make(how.yes, true)
+    Change::from_text(socket, ("definition".to_owned(), text), true, &how.directory)?.make(how, true)
 }
 
 /// Takes definitions out, and the constraints that name them.
@@ -84,7 +87,7 @@ pub(super) fn remove(socket: &Path, ids: &[String], how: &ChangeOptions) -> Resu
     })?;
     let new = with(&old, gone.into_iter().map(|key| (key, None)).collect(), &[]);
     let name = "resources.crm after the removal".to_owned();
-    Change { socket, directory: &how.directory, name, old, new }.make(how.yes, true)
+    Change { socket, directory: &how.directory, name, old, new }.make(how, true)
 }
 
 /// Sets the target-role of a resource, group or clone.
@@ -104,7 +107,7 @@ pub(super) fn role(socket: &Path, id: &str, role: &str, directory: &Path) -> Res
             .help("resources in haresources have no target-role; use `hearth resource stop` or `hearth resource start`")
     })?;
     let change = Change { socket, directory, name: "resources.crm".to_owned(), old, new };
-    change.make(true, true)
+    change.make(&ChangeOptions { directory: directory.to_owned(), yes: true, force: false, no_revert: false }, true)
 }
 
 /// Lets somebody edit the text, or some definitions of it.
@@ -129,7 +132,7 @@ pub(super) fn edit(socket: &Path, ids: &[String], how: &ChangeOptions) -> Result
         updated(&with(&old, gone, &[]), &edited)
     };
     let mut change = Change { socket, directory: &how.directory, name: "resources.crm".to_owned(), old, new };
-    let made = change.restore_masks().and_then(|()| change.make(how.yes, true));
+    let made = change.restore_masks().and_then(|()| change.make(how, true));
     if made.is_err() && is_other {
         // Else an hour's work is gone for one wrong letter.
         let update = if ids.is_empty() { "" } else { "--update " };
@@ -285,40 +288,58 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// Shows what differs and what follows; false: nothing differs.
-    fn tells(&self, checked: &Checked) -> Result<bool, Trouble> {
+    /// Shows the differences and returns their plan, or `None` if nothing differs.
+    fn tells(&self, checked: &Checked) -> Result<Option<Plan>, Trouble> {
         let differences = differences(&self.old, &self.new);
         if differences.is_empty() {
-            return Ok(false);
+            return Ok(None);
         }
+        let plan = Plan::of(self.socket, self.directory, &checked.config)?;
         let told: Vec<String> = differences.iter().map(told).collect();
         let mut text = format!("changes   {}\n", told.join("\n          "));
-        text.push_str(&super::Plan::of(self.socket, self.directory, &checked.config)?.text());
+        text.push_str(&plan.text());
         for (at, warning) in checked.warnings.iter().enumerate() {
             text.push_str(&format!("{} {}\n", if at == 0 { "note     " } else { "         " }, clean(warning)));
         }
         write_out(&text)?;
-        Ok(true)
+        Ok(Some(plan))
     }
 
-    fn make(mut self, yes: bool, can_ask: bool) -> Result<Exit, Trouble> {
-        let checked = self.checked()?;
-        if !self.tells(&checked)? {
+    /// Checks, shows and carries out the change, and waits until the cluster has kept or reverted it.
+    fn make(mut self, how: &ChangeOptions, can_ask: bool) -> Result<Exit, Trouble> {
+        let Some(plan) = self.tells(&self.checked()?)? else {
             write_out("nothing differs: nothing was changed\n")?;
             return Ok(Exit::Done);
-        }
-        if !yes && !confirmed(can_ask)? {
+        };
+        plan.refuse_stranded(how.force).map_err(|trouble| trouble.help("nothing was changed"))?;
+        if !how.yes && !confirmed(can_ask)? {
             return Err(Trouble::new(Exit::False, "not confirmed: nothing was changed").help("in a script, add --yes"));
         }
-        // The change does not depend on the history, which needs root and protocol version 6.
-        let _ = crate::apply::save_running_files(self.socket);
+
+        // An older daemon has no history, and reverts nothing.
+        let observer = Observer::before_change(self.socket).ok().filter(|_| !how.force && !how.no_revert);
+        recorded(self.socket, "hearth configure", || {
+            let exit = self.submit(observer.is_some())?;
+            match observer.as_ref().map(|observer| observer.wait(None, VERIFIED_WITHIN, true)).transpose()? {
+                Some(outcome) if outcome.is_reverted => {
+                    write_out(&format!("The change was reverted on all nodes.\n{}\n", clean(&outcome.summary)))?;
+                    Err(Trouble::new(Exit::Error, outcome.problem.unwrap_or_default())
+                        .help("to keep it, add --no-revert"))
+                }
+                _ => Ok(exit),
+            }
+        })
+    }
+
+    /// Submits the new text to the cluster, merged with the changes that others have made meanwhile.
+    fn submit(&mut self, may_revert: bool) -> Result<Exit, Trouble> {
         for _ in 0..ROUNDS {
             if crm_digest(&self.old) == crm_digest(&self.new) {
                 write_out("only comments differ, and `hearth configure` does not distribute comments\n")?;
                 return Ok(Exit::Done);
             }
-            let text = without_devices(&self.new);
-            let request = Request::Rewrite { before: crm_digest(&self.old), text };
+            let (text, previous) = (without_devices(&self.new), may_revert.then(|| without_devices(&self.old)));
+            let request = Request::Rewrite { before: crm_digest(&self.old), text, previous };
             let reply = match Connection::open(self.socket, &request)?.hear(Some(WRITTEN_WITHIN))? {
                 Heard::Reply(reply) => reply,
                 _ => {

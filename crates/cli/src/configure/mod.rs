@@ -110,6 +110,12 @@ pub(crate) struct ChangeOptions {
     /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
+    /// Proceed even if a running group would have no node; implies --no-revert
+    #[arg(long)]
+    force: bool,
+    /// Keep the change even if a group that was running fails with it
+    #[arg(long)]
+    no_revert: bool,
 }
 
 /// Runs one of them.

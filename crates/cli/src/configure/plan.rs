@@ -3,7 +3,7 @@
 use crate::clock;
 use crate::connection::{Connection, PATIENCE, ask, misplaced};
 use crate::page::clean;
-use crate::trouble::Trouble;
+use crate::trouble::{Exit, Trouble};
 use hearth_config::Config;
 use hearth_control::{Reply, Request, TimelineEvent};
 use hearth_dryrun::{Call, Event, State, Trace, dry_run};
@@ -25,6 +25,8 @@ pub(crate) struct Plan {
     pub(crate) assumptions: Vec<String>,
     /// The groups in which a resource starts.
     pub(crate) started_groups: BTreeSet<String>,
+    /// A clause for each running group that would have no node.
+    stranded: Vec<String>,
 }
 
 impl Plan {
@@ -36,6 +38,14 @@ impl Plan {
         plan(socket, directory, config)
     }
 
+    /// Refuses a plan that leaves a running group without a node, unless it `is_forced`.
+    pub(crate) fn refuse_stranded(&self, is_forced: bool) -> Result<(), Trouble> {
+        if is_forced || self.stranded.is_empty() {
+            return Ok(());
+        }
+        Err(Trouble::new(Exit::Configuration, self.stranded.join("\n")).help("correct the constraints, or add --force"))
+    }
+
     /// Returns the sections `plan`, `pause` and `assumes`.
     pub(crate) fn text(&self) -> String {
         section("plan", &self.steps) + &section("pause", &self.pauses) + &section("assumes", &self.assumptions)
@@ -44,7 +54,9 @@ impl Plan {
 
 fn plan(socket: &Path, directory: &Path, config: &Config) -> Result<Plan, Trouble> {
     let can_reload = |spec: &ResourceSpec, changed: &[String]| files::can_reload(directory, spec, changed);
+    let mut stranded = Vec::new();
     let trace = live_state(socket)?.and_then(|state| {
+        stranded = hearth_forecast::stranded_by(&state.record, &state.alive, config);
         dry_run(&state, &[Event::Configure(config)], &can_reload)
             .map_err(|why| format!("the cluster will refuse this change: {why}"))
     });
@@ -84,7 +96,7 @@ fn plan(socket: &Path, directory: &Path, config: &Config) -> Result<Plan, Troubl
     let started: BTreeSet<_> = starts.map(|call| &call.request.resource.id).collect();
     let groups = config.resources.resources().filter(|(_, spec)| started.contains(&spec.id));
     let started_groups = groups.map(|(group, _)| group.id.to_string()).collect();
-    Ok(Plan { steps, pauses: pauses(socket, config, &trace)?, assumptions, started_groups })
+    Ok(Plan { steps, pauses: pauses(socket, config, &trace)?, assumptions, started_groups, stranded })
 }
 
 /// Returns the daemon's state, or the reason why it is not available.

@@ -5,6 +5,7 @@ use super::survey::{Machine, survey};
 use crate::page::{clean, write_out};
 use crate::remote::{Host, quoted};
 use crate::trouble::{Exit, Trouble};
+use hearth_config::ListChange;
 use nix::unistd::Group;
 use serde_json::Value;
 use std::io::ErrorKind;
@@ -14,12 +15,12 @@ use std::path::Path;
 /// The files that all nodes have in common.
 const FILES: [&str; 4] = ["ha.cf", "haresources", "resources.crm", "authkeys"];
 
-/// Looks whether the machine can become that node, before anything changes.
+/// Checks that `host` can become the node that `change` adds, and that it accepts the files, before anything changes.
 ///
 /// # Errors
-/// It is not reached, has no Hearth or another cluster, has another name; or this user cannot read the files.
-pub(crate) fn look(host: &str, node: &str, replace: bool) -> Result<Machine, Trouble> {
-    files()?;
+/// It is unreachable, has no Hearth, has another name or cluster, or finds errors in the files; or this user cannot read them.
+pub(crate) fn check_new_node(host: &str, change: &ListChange, replace: bool) -> Result<Machine, Trouble> {
+    let (copies, node) = (files()?, change.node().as_str());
     let machine = survey(&Host::new(host)?, &[], replace)?;
     if machine.name != node {
         let text = format!("the host name of {} is {}, not {}", clean(host), clean(&machine.name), clean(node));
@@ -27,7 +28,42 @@ pub(crate) fn look(host: &str, node: &str, replace: bool) -> Result<Machine, Tro
             Trouble::new(Exit::Error, text).help("a node name must match the output of `uname -n` on that node")
         );
     }
+
+    // The daemon reports a change that cannot be made, and accepts a node that is listed already.
+    let ha_cf = hearth_runtime::files::read_text(&Path::new(FOLDER).join("ha.cf")).ok().flatten().unwrap_or_default();
+    if let Ok(edited) = change.edit(&ha_cf) {
+        let script = format!("set -e\n{}{}", referenced_script(Path::new(FOLDER))?, trial_script(&copies, &edited));
+        machine.host.run(&script).map_err(|trouble| trouble.help("the cluster is unchanged"))?;
+    }
     Ok(machine)
+}
+
+/// Returns a script that copies the scripts and other files that the configuration in `directory` names, unless they exist there.
+fn referenced_script(directory: &Path) -> Result<String, Trouble> {
+    let failed = |error: std::io::Error| Trouble::new(Exit::Error, format!("cannot read the files to copy: {error}"));
+    let sources = hearth_runtime::files::read(directory).map_err(failed)?;
+    let mut script = String::from("umask 022\n");
+    for name in hearth_runtime::referenced_files(directory, &hearth_runtime::config_files(&sources)) {
+        let path = directory.join(&name);
+        if path.metadata().map_err(failed)?.len() > hearth_control::CONFIG_BYTES_MAX as u64 {
+            continue;
+        }
+        let (parent, target) = (quoted(path.parent().unwrap_or(directory).as_ref()), quoted(path.as_ref()));
+        let copy = copy_script(directory, &path.display().to_string()).map_err(failed)?;
+        script.push_str(&format!("mkdir -p {}\nif [ ! -e {} ]; then\n{copy}fi\n", parent.display(), target.display()));
+    }
+    Ok(script)
+}
+
+/// Returns a script that checks the `copies`, with another ha.cf, in a temporary directory that links to the node's other files.
+fn trial_script(copies: &str, ha_cf: &str) -> String {
+    format!(
+        "trial=$(mktemp -d)\ntrap 'rm -rf \"$trial\"' EXIT\ncd \"$trial\"\n\
+         for file in {FOLDER}/*; do [ ! -e \"$file\" ] || ln -s \"$file\" .; done\nrm -f {}\n\
+         {copies}printf %b '{}' >ha.cf\nhearth check -d \"$trial\" >&2\n",
+        FILES.join(" "),
+        printed(ha_cf.as_bytes())
+    )
 }
 
 /// Writes the files there as they are here now, and starts hearthd.
@@ -84,6 +120,8 @@ fn files() -> Result<String, Trouble> {
 fn copy_script(directory: &Path, name: &str) -> std::io::Result<String> {
     let path = directory.join(name);
     let (bytes, metadata) = (std::fs::read(&path)?, path.metadata()?);
+    let name = quoted(name.as_ref());
+    let name = name.display();
     let group = Group::from_gid(metadata.gid().into()).ok().flatten();
     let chgrp =
         group.map(|group| format!("chgrp -- {} {name} 2>/dev/null || true\n", quoted(group.name.as_ref()).display()));

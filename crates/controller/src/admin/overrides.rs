@@ -6,7 +6,6 @@ use crate::cluster::Cluster;
 use crate::dc::Dc;
 use crate::effects::refused;
 use crate::requests::names::{Named, find};
-use crate::requests::overrides::is_running;
 use crate::requests::{Goal, Requests, Wish};
 use hearth_cib::{Entry, Override, Record, STATELESS_FROM};
 use hearth_control::{Reply, ResourceAction};
@@ -25,10 +24,6 @@ type Members<'a> = Vec<(&'a GroupSpec, &'a ResourceSpec)>;
 
 fn nothing_to_do<T>(why: &str) -> Result<T, Reply> {
     Err(Reply::Done { text: format!("Nothing to do: {why}."), took_ms: 0, notes: Vec::new() })
-}
-
-fn running_groups(record: &Record) -> impl Iterator<Item = &GroupSpec> {
-    record.model.groups.iter().filter(|group| is_running(record, group))
 }
 
 /// Validates `hearth node standby` or `online`.
@@ -62,14 +57,14 @@ pub(crate) fn standby_command(
         return Err(refused(reason, Some("fix that first, or add --force"), false));
     }
     let can_run_elsewhere = |group: &&GroupSpec| !group.is_instance() || !assigned.contains(&group.id);
-    let groups = running_groups(record).filter(can_run_elsewhere).map(|group| group.id.clone()).collect();
+    let groups = record.running_groups().filter(can_run_elsewhere).map(|group| group.id.clone()).collect();
     Ok(Command { change: Override::Standby(node), groups })
 }
 
 /// Returns why a group that is running on `node` would stop, because a fault keeps every other node from running it.
 fn stranded_group(dc: &Dc, cluster: &Cluster, record: &Record, node: &NodeName) -> Option<String> {
     let stranded = hearth_forecast::stranded_without(record, &dc.alive(cluster), node);
-    let (group, risk) = stranded.into_iter().find(|(group, _)| is_running(record, group))?;
+    let (group, risk) = stranded.into_iter().find(|(group, _)| record.is_running(group))?;
     Some(format!("{} would stop: {risk}", cluster.config().label(&group.id)))
 }
 
@@ -112,7 +107,7 @@ pub(crate) fn resource_command(
                 ));
             }
             check_restartable(record, &ids)?;
-            let groups = running_groups(record).map(|group| group.id.clone()).collect();
+            let groups = record.running_groups().map(|group| group.id.clone()).collect();
             Ok(Command { change: Override::Restart(ids), groups })
         }
     }

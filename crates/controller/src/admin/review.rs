@@ -2,6 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::cluster::connectivity::scripts::digest_anywhere;
+use crate::dc::Dc;
 use hearth_cib::Record;
 use hearth_config::Config;
 use hearth_types::{GroupId, GroupSpec, ResourceId, ResourceModel, ResourceSpec};
@@ -16,6 +17,8 @@ pub struct Review {
     pub undone: Vec<String>,
     /// New resources that could not start on this node, and for which a running resource would be stopped.
     pub missing: Vec<ResourceId>,
+    /// A clause for each running group that its constraints would allow on no online node.
+    pub stranded: Vec<String>,
     /// The required checks that groups with a running member do not have yet.
     pub new_checks: Vec<String>,
     /// Whether the cluster runs the resources of this node's running files.
@@ -44,7 +47,9 @@ impl Precedence {
         let differs = cluster.record().is_some_and(|record| record.digest != cluster.digest().1);
         match self {
             Precedence::UnlessOutdated => were_edited || (differs && !is_outdated(cluster)),
-            Precedence::Over(base) => differs && cluster.record().is_some_and(|record| record.digest == base),
+            Precedence::Over(base) => {
+                differs && cluster.record().is_some_and(|record| (record.digest, record.versions.base) == (base, base))
+            }
             Precedence::Always => were_edited || differs,
             Precedence::Never => false,
         }
@@ -57,7 +62,7 @@ pub(crate) fn is_outdated(cluster: &Cluster) -> bool {
 }
 
 /// Reviews `config`. `lacking` lists its resources that could not start on this node.
-pub(crate) fn review(cluster: &Cluster, config: &Config, lacking: &BTreeSet<ResourceId>) -> Review {
+pub(crate) fn review(cluster: &Cluster, dc: &Dc, config: &Config, lacking: &BTreeSet<ResourceId>) -> Review {
     let running = cluster.config();
     let record = cluster.record().filter(|record| !record.node_order.is_empty());
     let Some(record) = record else {
@@ -77,6 +82,7 @@ pub(crate) fn review(cluster: &Cluster, config: &Config, lacking: &BTreeSet<Reso
         differences,
         undone: if is_outdated(cluster) { undone(cluster, record, config) } else { Vec::new() },
         missing: missing(record, config, lacking),
+        stranded: hearth_forecast::stranded_by(record, &dc.alive(cluster), config),
         new_checks: new_checks(cluster, record, config),
         is_current,
         is_stale: is_outdated(cluster) && digests.contains(&cluster.digest().1),

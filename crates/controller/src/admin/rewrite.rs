@@ -1,12 +1,13 @@
 //! `hearth configure load`: resources.crm of all nodes changes at once. The new text is one entry; then each node that has an
 //! older one writes it into its file and reads it, whenever it comes back. A text that somebody wrote by hand is no older one.
 
+use crate::admin::versions::verified;
 use crate::agreement::{Agreement, REPEAT};
 use crate::cluster::Cluster;
 use crate::effects::{Effects, refused};
 use crate::requests::is_applied;
 use crate::{Output, Severity};
-use hearth_cib::{Entry, REWRITE_BYTES, REWRITES_FROM, Record, RequestId, Written};
+use hearth_cib::{Entry, Fallback, REWRITE_BYTES, REWRITES_FROM, Record, RequestId, Written};
 use hearth_control::Reply;
 use hearth_types::{NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -16,6 +17,16 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(30);
 /// How long the answer waits for nodes that are slower than this one.
 const COURTESY: Duration = Duration::from_secs(5);
+
+/// The command `hearth configure load`.
+pub(crate) struct Rewrite {
+    /// The digest of the text that is replaced.
+    pub before: u64,
+    pub text: String,
+    /// The text that is replaced, if the change may be reverted.
+    pub previous: Option<String>,
+    pub by: String,
+}
 
 /// An order of this machine.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -73,10 +84,13 @@ impl Rewriting {
         request: RequestId,
         now: Timestamp,
         token: u64,
-        (before, text, by): (u64, String, String),
+        Rewrite { before, text, previous, by }: Rewrite,
     ) {
         let digest = hearth_config::crm_digest(&text);
-        let entry = Entry::Rewrite { request: request.clone(), before, digest, text, by };
+        // Both texts are in one entry, and then in the cluster state.
+        let previous = previous.filter(|previous| previous.len() + text.len() <= REWRITE_BYTES);
+        let fallback = previous.map(|text| Fallback::Text { digest: before, text });
+        let entry = verified(cluster, Entry::Rewrite { request: request.clone(), before, digest, text, by }, fallback);
         agreement.submit(cluster, vec![entry.clone()]);
         self.order = Some(Order { token, request, since: now, asked_at: now, before, digest, entry, done_at: None });
     }

@@ -5,7 +5,7 @@ use crate::effects::{Effects, refused};
 use crate::lease::Lease;
 use crate::requests::{Goal, Requests, Wish};
 use crate::{Output, Severity};
-use hearth_cib::{Entry, Record, VERSIONS_FROM};
+use hearth_cib::{Entry, Fallback, Record, VERIFIES_FROM, VERSIONS_FROM};
 use hearth_control::{History, Reply};
 use hearth_types::{ConfigVersion, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -21,11 +21,10 @@ impl Installer {
     pub(crate) fn follow(&mut self, cluster: &Cluster, lease: &Lease, fx: &mut Effects) {
         // A saved state may name a version that the cluster has long replaced.
         let is_member = |record: &&Record| lease.confirmed() && record.is_admitted(cluster.local());
-        let Some(versions) = cluster.record().filter(is_member).map(|record| &record.versions) else { return };
-        let Some(version) = versions.list.last().filter(|version| self.seen != Some(version.id)) else { return };
-        self.seen = Some(version.id);
-        if version.kind.is_installed() && versions.nodes.contains(cluster.local()) {
-            fx.out.push(Output::InstallVersion { version: version.clone(), base: versions.base });
+        let Some(record) = cluster.record().filter(is_member) else { return };
+        let Some(version) = record.version_to_install(cluster.local()) else { return };
+        if self.seen.replace(version.id) != Some(version.id) {
+            fx.out.push(Output::InstallVersion { version: version.clone(), base: record.versions.base });
         }
     }
 }
@@ -53,16 +52,33 @@ pub(crate) fn history(cluster: &Cluster, record: &Record) -> Reply {
         offline: names(offline),
         is_current,
         is_settled: is_current && record.orphans.keys().all(|id| record.holders(id).next().is_none()),
+        can_revert: record.wire_version >= VERIFIES_FROM,
+        is_verifying: record.versions.verification.is_some(),
+        last_revert: record.versions.last_revert.clone().map(|(index, harm)| (index.0, harm)),
     };
     Reply::History { history }
 }
 
-/// Turns a version into a request to the DC.
-pub(crate) fn committing(requests: &mut Requests, cluster: &Cluster, version: ConfigVersion) -> Result<Wish, Reply> {
+/// Turns a version into a request to the DC. With `may_revert`, the cluster returns to the previous version if this one does harm.
+pub(crate) fn committing(
+    requests: &mut Requests,
+    cluster: &Cluster,
+    version: ConfigVersion,
+    may_revert: bool,
+) -> Result<Wish, Reply> {
     require_wire_version(cluster)?;
     let request = requests.next_request(cluster);
     let goal = Goal::Said(format!("Version {} was submitted.", version.number));
-    Ok(Wish::new(request.clone(), Entry::Version { request, version }, goal))
+    let fallback = may_revert.then_some(Fallback::BeforeVersion { number: version.number, id: version.id });
+    Ok(Wish::new(request.clone(), verified(cluster, Entry::Version { request, version }, fallback), goal))
+}
+
+/// Returns the entry that commits `change` and begins its verification, if there is a fallback and the wire version has that.
+pub(crate) fn verified(cluster: &Cluster, change: Entry, fallback: Option<Fallback>) -> Entry {
+    match fallback.filter(|_| cluster.record().is_some_and(|record| record.wire_version >= VERIFIES_FROM)) {
+        Some(fallback) => Entry::Batch(vec![change, Entry::Verify { fallback }]),
+        None => change,
+    }
 }
 
 /// Reports that this node keeps running its old files.

@@ -287,6 +287,11 @@ impl Cluster {
     pub(crate) fn set_boot_time(&mut self, boot_ms: u64) {
         self.boot_wall_ms = Some(boot_ms);
     }
+
+    /// Returns `now` in milliseconds since 1970, once the driver has reported the wall clock.
+    pub(crate) fn wall_ms(&self, now: Timestamp) -> Option<u64> {
+        Some(self.boot_wall_ms?.saturating_add(now.0 / 1_000_000))
+    }
 }
 
 /// The facts about this run of the daemon that a [`Cluster`] starts with.

@@ -21,10 +21,10 @@ impl Cluster {
 
     /// Notes the wall time of a new report of a failure, so that the report keeps it however often it is repeated.
     pub(crate) fn note_failure_time(&mut self, now: Timestamp, report: &OutgoingReport) {
-        let Some(boot) = self.boot_wall_ms.filter(|_| report.what.is_failure()) else { return };
+        let Some(wall_ms) = self.wall_ms(now).filter(|_| report.what.is_failure()) else { return };
         let record = self.ledger.record();
         self.failed_at.retain(|resource, _| record.is_none_or(|record| record.spec(resource).is_some()));
-        self.failed_at.insert(report.resource.clone(), boot.saturating_add(now.0 / 1_000_000));
+        self.failed_at.insert(report.resource.clone(), wall_ms);
     }
 
     /// Among more than two a report is decided without this node's disk: what it gives back is written here first

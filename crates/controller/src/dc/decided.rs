@@ -52,7 +52,7 @@ fn tell_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry
             return note_standing(cluster, fx, now, node, unservable, *pings);
         }
         Entry::Noop | Entry::Graph { .. } | Entry::Epoch { .. } => return,
-        Entry::Attributes { .. } | Entry::Leased { .. } => return,
+        Entry::Attributes { .. } | Entry::Leased { .. } | Entry::Verify { .. } => return,
         Entry::Configure { model, .. } => configured(model.groups.len()),
         Entry::Admit { node, .. } => {
             // The others vouch for an admission that they have heard of.
@@ -109,7 +109,7 @@ fn tell_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry
         Entry::Override { change, by, .. } => overridden(change, by),
         Entry::Report(report) => return note_report(cluster, fx, now, report),
         Entry::Move { by, groups, .. } => move_requested(&groups.iter().map(label).collect::<Vec<_>>(), by),
-        Entry::EndPlacement { failed_check: None, .. } => return,
+        Entry::EndPlacement { failed_check: None, .. } | Entry::Verified { harm: None, .. } => return,
         Entry::EndPlacement { group, failed_check: Some((node, check)), .. } => {
             move_ended((group, label(group)), node, check)
         }
@@ -122,6 +122,7 @@ fn tell_entry(cluster: &Cluster, fx: &mut Effects, now: Timestamp, entry: &Entry
         }
         Entry::Maintain { subject, begins, order, .. } => maintenance(subject, *begins, &order.by),
         Entry::Version { version, .. } => return note_version(cluster, fx, now, version),
+        Entry::Verified { began, harm: Some(harm), .. } => return note_revert(cluster, fx, now, *began, harm),
         Entry::Rewrite { by, .. } => {
             let text = format!("resources.crm was changed by {by}.");
             (Severity::Info, "resources-changed", "record".to_owned(), text)
@@ -156,6 +157,15 @@ fn note_version(cluster: &Cluster, fx: &mut Effects, now: Timestamp, version: &h
         let hearth_types::ConfigVersion { number, by, node, comment, .. } = version;
         let text = format!("Configuration version {number} was applied by {by} on {node}: {comment}.");
         fx.events.note(now, Severity::Info, "version-applied", "record".to_owned(), text);
+    }
+}
+
+/// Reports a revert, unless a newer change has overtaken it.
+fn note_revert(cluster: &Cluster, fx: &mut Effects, now: Timestamp, began: hearth_types::Index, harm: &str) {
+    let last_revert = cluster.record().and_then(|record| record.versions.last_revert.as_ref());
+    if last_revert.is_some_and(|(reverted, _)| *reverted == began) {
+        let text = format!("Restoring the previous configuration, because {harm}.");
+        fx.events.note(now, Severity::Warning, "change-reverted", "record".to_owned(), text);
     }
 }
 

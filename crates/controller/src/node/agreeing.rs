@@ -7,6 +7,7 @@ use crate::epoch::refused::propose_refused;
 use crate::epoch::voters::tell_learners;
 use crate::fencing::failed_stop::is_led_by_unstopped;
 use crate::node::Node;
+use crate::verifier::Verifier;
 use crate::{Output, Severity};
 use hearth_cib::Record;
 use hearth_ledger::LedgerOut;
@@ -106,6 +107,7 @@ impl Node {
 
     /// Everything that the DC owes the record at this moment.
     pub(super) fn update_record(&mut self, now: Timestamp) {
+        let verifier = self.verifier.take();
         if !self.cluster.ledger().is_dc() || self.cluster.cannot_write() || !self.lease.confirmed() {
             self.cluster.forget_proposals();
             self.dc.forget_plans();
@@ -132,5 +134,11 @@ impl Node {
         self.epoch.invite(&mut self.cluster, &self.lease, now);
         self.dc.propose_placement_ends(&mut self.cluster);
         self.dc.propose_plan(&mut self.cluster, &mut self.requests, &mut self.fencing, &mut self.fx);
+
+        let (verifier, verdict) = Verifier::advance(verifier, &self.view(), now);
+        self.verifier = verifier;
+        if let Some(entry) = verdict {
+            self.cluster.propose(entry);
+        }
     }
 }

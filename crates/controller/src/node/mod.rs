@@ -23,6 +23,7 @@ use crate::lease::Lease;
 use crate::report::view::View;
 use crate::requests::Requests;
 use crate::resources::Resources;
+use crate::verifier::Verifier;
 use crate::{AlertKind, Input, Output, TimerKind};
 use hearth_executor::{ExecutorInput, Rights};
 use hearth_types::{OpAction, Timestamp};
@@ -51,6 +52,8 @@ pub(crate) struct Node {
     pub rewriting: Rewriting,
     #[serde(default)]
     pub installer: Installer,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verifier: Option<Verifier>,
     pub fx: Effects,
     /// When time alone brings something next, as of the last input.
     pub due: (Timestamp, TimerKind),
@@ -465,6 +468,7 @@ impl Node {
         soonest.judges(self.fx.alerts.next_deadline(self.cluster.last_wake_at()), TimerKind::Operation);
         soonest.judges(self.node_changes.list_deadline(&self.cluster), TimerKind::Operation);
         soonest.judges(self.rewriting.rewrite_deadline(&self.cluster), TimerKind::Operation);
+        soonest.judges(self.verifier.map(|verifier| verifier.due), TimerKind::Operation);
         soonest.judges(shutdown_deadline(&self.cluster), TimerKind::Operation);
         soonest.judges(self.lease.self_reset().self_fence_deadline(&self.cluster), TimerKind::Operation);
         soonest.judges(self.cluster.disk_deadline(), TimerKind::Ledger);

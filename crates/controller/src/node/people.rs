@@ -7,7 +7,7 @@ use crate::admin::move_groups::to_move;
 use crate::admin::overrides::{overriding, resource_command, standby_command};
 use crate::admin::release::releasing;
 use crate::admin::review::Precedence;
-use crate::admin::rewrite::leaves_resources_to_dc;
+use crate::admin::rewrite::{Rewrite, leaves_resources_to_dc};
 use crate::admin::versions::{committing, history, require_wire_version};
 use crate::admin::{
     KNOWN_WITHIN, Moves, changeable, chosen, clearing, failing_back, maintenance, moving, refused_as_witness,
@@ -43,16 +43,7 @@ impl Node {
                     .and_then(|record| failing_back(&mut self.requests, &self.cluster, &self.dc, record, wait, &by));
                 self.order(now, token, wish);
             }
-            Request::Timeline { last, subject, follow } => {
-                let subject = subject.map(|name| subject_named(&self.cluster, &self.fx, name));
-                let events = self.fx.events.select(subject.as_deref(), last);
-                let events = events.iter().map(Into::into).collect();
-                let dropped = self.fx.events.dropped();
-                self.fx.reply(token, Reply::Timeline { events, dropped }, follow);
-                if follow {
-                    self.requests.follow(token, subject, self.fx.events.newest());
-                }
-            }
+            Request::Timeline { last, subject, follow } => self.answer_timeline(token, subject, last, follow),
             Request::Why { resource } => self.fx.out.extend(self.view().tell_why(token, resource)),
             Request::Attribute { of, name, value, delay_ms } => {
                 let delay = Duration::from_millis(delay_ms);
@@ -109,22 +100,35 @@ impl Node {
                     command.and_then(|command| overriding(&mut self.requests, &self.cluster, command, wait, &by));
                 self.order(now, token, wish);
             }
-            Request::Rewrite { before, text } => self.order_rewrite(now, token, (before, text, by)),
+            Request::Rewrite { before, text, previous } => {
+                self.order_rewrite(now, token, Rewrite { before, text, previous, by })
+            }
             Request::Move { name, from, to, wait } => {
                 self.order_move_of(now, token, (name, from, to, wait), &by);
             }
             Request::Drill { text } => announce_drill(&mut self.fx, &self.cluster, now, token, &text, &by),
             Request::AsDrill { order } => self.take_request(now, token, *order, format!("{by}{DRILL_SUFFIX}")),
             Request::History { for_change } => self.answer_history(token, for_change),
-            Request::CommitVersion { version } => {
+            Request::CommitVersion { version, may_revert } => {
                 let wish = changeable(&self.cluster, &self.lease, &self.epoch)
-                    .and_then(|_| committing(&mut self.requests, &self.cluster, version));
+                    .and_then(|_| committing(&mut self.requests, &self.cluster, version, may_revert));
                 self.order(now, token, wish);
             }
             Request::StopAll => self.stop_all(now, token, &by),
             Request::Stop => {
                 self.cluster.begin_shutdown(&mut self.fx, now, format!("hearth stop by {by}"), Some(token))
             }
+        }
+    }
+
+    fn answer_timeline(&mut self, token: u64, subject: Option<String>, last: Option<usize>, follow: bool) {
+        let subject = subject.map(|name| subject_named(&self.cluster, &self.fx, name));
+        let events = self.fx.events.select(subject.as_deref(), last);
+        let events = events.iter().map(Into::into).collect();
+        let dropped = self.fx.events.dropped();
+        self.fx.reply(token, Reply::Timeline { events, dropped }, follow);
+        if follow {
+            self.requests.follow(token, subject, self.fx.events.newest());
         }
     }
 
@@ -257,13 +261,13 @@ impl Node {
     }
 
     /// `hearth configure load`: another text of resources.crm in place of that of digest `before`.
-    fn order_rewrite(&mut self, now: Timestamp, token: u64, (before, text, by): (u64, String, String)) {
+    fn order_rewrite(&mut self, now: Timestamp, token: u64, command: Rewrite) {
         let record = changeable(&self.cluster, &self.lease, &self.epoch);
-        if let Err(answer) = self.rewriting.may_rewrite(&self.cluster, record, before, &text) {
+        if let Err(answer) = self.rewriting.may_rewrite(&self.cluster, record, command.before, &command.text) {
             return self.fx.reply(token, answer, false);
         }
         let request = self.requests.next_request(&self.cluster);
-        self.rewriting.begin(&mut self.cluster, &mut self.agreement, request, now, token, (before, text, by));
+        self.rewriting.begin(&mut self.cluster, &mut self.agreement, request, now, token, command);
     }
 
     /// Answers what has come to its end, and everybody who watches.

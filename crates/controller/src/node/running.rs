@@ -4,6 +4,7 @@ use crate::admin::shutdown::{ask_to_leave, end_shutdown, tell_partner};
 use crate::admin::stop_all::tell_all;
 use crate::epoch::give_way::{could_go_on, makes_room, say_that_nothing_runs};
 use crate::node::Node;
+use crate::report::addressing::{LOCAL_SETTINGS, local_settings};
 use crate::resources::adoption::advance_adoption;
 use crate::resources::{executor_policy, note_executor};
 use crate::{Output, Severity};
@@ -75,6 +76,7 @@ impl Node {
         attributes.set_local(cluster, now, hearth_forecast::NO_CARRIER, no_carrier);
         attributes.set_local(cluster, now, hearth_forecast::CANNOT_FENCE, self.fencing.unfenceable_nodes(cluster));
         attributes.set_local(cluster, now, hearth_forecast::CANNOT_LOCK, cannot_lock);
+        attributes.set_local(cluster, now, LOCAL_SETTINGS, local_settings(cluster, record));
     }
 
     /// Tells the executor what changed since it was last told, and runs what is due.

@@ -3,10 +3,23 @@
 use crate::cluster::Cluster;
 use crate::report::summary::{Headline, enumerate};
 use crate::resources::addressing::{anycast_attribute, probe_attribute};
+use hearth_cib::{Record, VERIFIES_FROM};
 use hearth_config::Provider;
 use hearth_control::{AttributeOf, GroupHealth, GroupView, Health, RunState, Status};
 use hearth_scheduler::provider_attribute;
+use hearth_types::NodeName;
 use std::net::IpAddr;
+
+/// The attribute with which nodes compare their hooks, providers, probe ports and anycast addresses. It is a stored format.
+pub(crate) const LOCAL_SETTINGS: &str = "local-settings";
+
+/// Returns the value of [`LOCAL_SETTINGS`] for this node. Older daemons publish none, so older wire versions have none at all.
+pub(crate) fn local_settings(cluster: &Cluster, record: &Record) -> Option<String> {
+    let is_compared = record.wire_version >= VERIFIES_FROM && !record.model.is_witness(cluster.local());
+    hearth_config::local_settings_digest(cluster.config())
+        .filter(|_| is_compared)
+        .map(|digest| format!("{digest:016x}"))
+}
 
 /// A sentence for the headline, with the health that it allows at best.
 pub(super) struct Finding {
@@ -49,6 +62,7 @@ pub(super) fn review(cluster: &Cluster, status: &mut Status) -> Vec<Finding> {
         }
     }
     findings.extend(addressing.anycast_addresses().map(|ip| anycast(status, ip)));
+    findings.extend(differing_settings(cluster, status));
     for (index, finding) in unreachable {
         let group = &mut status.groups[index];
         group.reason = finding.text.trim_end_matches('.').to_owned();
@@ -60,6 +74,22 @@ pub(super) fn review(cluster: &Cluster, status: &mut Status) -> Vec<Finding> {
         findings.insert(0, finding);
     }
     findings
+}
+
+/// Returns a finding if a node would take a group over without the hook or the provider that another node has for it.
+fn differing_settings(cluster: &Cluster, status: &Status) -> Option<Finding> {
+    let record = cluster.record()?;
+    let reports =
+        |node: &&NodeName| record.is_admitted(node) && record.nodes[*node].probed && !record.model.is_witness(node);
+    let is_online = |node: &&NodeName| online_nodes(status).any(|name| name == node.as_str());
+    let mut nodes = record.node_order.iter().filter(reports).filter(is_online);
+    let first = nodes.next()?;
+    let other = nodes.find(|node| record.attribute(node, LOCAL_SETTINGS) != record.attribute(first, LOCAL_SETTINGS))?;
+    let text = format!(
+        "{first} and {other} have loaded different hooks, providers, probe ports or anycast addresses, so a failover may not \
+         work. Run `hearth apply` on the node with the right files, or `hearth reload` on every node."
+    );
+    Some(Finding { health: Health::Degraded, text })
 }
 
 /// Returns why the provider does not send the address to its owner, or `None` if it does, as far as anybody knows.

@@ -166,7 +166,7 @@ impl View<'_> {
         model.chain(orphans).map(view).collect()
     }
 
-    pub(super) fn group_views(&self, record: Option<&Record>, plan: &Plan) -> Vec<GroupView> {
+    pub(crate) fn group_views(&self, record: Option<&Record>, plan: &Plan) -> Vec<GroupView> {
         let Some(record) = record else { return Vec::new() };
         let view = |(group, placement): (&GroupSpec, &Placement)| {
             let (assignment, placement) = (record.assignments.get(&group.id), Some(placement));

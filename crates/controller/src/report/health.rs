@@ -55,7 +55,7 @@ fn own_health(cluster: &Cluster, record: &Record, group: &GroupSpec, view: &Grou
 }
 
 /// Follows the predecessors that the group at `at` is waiting for, and returns the index of the last one.
-pub(super) fn root_cause(record: &Record, plan: &Plan, at: usize) -> usize {
+pub(crate) fn root_cause(record: &Record, plan: &Plan, at: usize) -> usize {
     let awaited = |at: &usize| record.model.position(plan.placements.get(*at)?.waits_for.as_ref()?);
     // Bounded, because orders may form a cycle.
     std::iter::successors(Some(at), awaited).take(plan.placements.len()).last().unwrap_or(at)

@@ -1,10 +1,10 @@
 //! The state for people: what `hearth status` shows and `hearth why` explains.
 
-mod addressing;
+pub(crate) mod addressing;
 mod answers;
 mod forecast;
 pub(crate) mod groups;
-mod health;
+pub(crate) mod health;
 mod latest_event;
 mod nodes;
 mod outage;
@@ -191,6 +191,10 @@ impl View<'_> {
                     .to_owned(),
             );
         }
+        let last_revert = self.cluster.record().and_then(|record| record.versions.last_revert.as_ref());
+        notes.extend(
+            last_revert.map(|(_, harm)| format!("The last configuration change was reverted, because {harm}.")),
+        );
         notes.extend(self.cluster.list_note());
         notes.extend(self.cluster.unlisted_notes(now));
         notes.extend(self.fencing.unsaid_fences(self.cluster));

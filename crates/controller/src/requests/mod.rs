@@ -328,7 +328,7 @@ pub(crate) fn requests_of_this_epoch(cluster: &Cluster) -> Vec<String> {
         Entry::Version { version, .. } => Some(format!("configuration version {} by {}", version.number, version.by)),
         _ => None,
     };
-    cluster.ledger().entries().filter_map(name).collect()
+    cluster.ledger().entries().flat_map(Entry::parts).filter_map(name).collect()
 }
 
 impl Goal {

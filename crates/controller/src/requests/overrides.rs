@@ -10,18 +10,6 @@ use hearth_types::{GroupId, GroupSpec, NodeName, OpAction, ResourceId, ResourceS
 /// The most groups that a reply names as not running.
 const NAMED: usize = 10;
 
-/// Returns true if a group has enabled members and all of them are running on its node.
-pub(crate) fn is_running(record: &Record, group: &GroupSpec) -> bool {
-    let members = record.overrides.enabled_members(group);
-    !members.is_empty() && members.iter().all(|member| node_running(record, member).is_some())
-}
-
-fn node_running<'a>(record: &'a Record, spec: &'a ResourceSpec) -> Option<&'a NodeName> {
-    record
-        .active_nodes(&spec.id)
-        .find(|node| record.wants(&spec.id, node).is_some() && record.is_started(&spec.id, node))
-}
-
 /// Returns the resources that a change names.
 fn subjects<'a>(record: &'a Record, change: &'a Override) -> impl Iterator<Item = (&'a GroupSpec, &'a ResourceSpec)> {
     record.model.resources().filter(move |(_, spec)| match change {
@@ -34,7 +22,7 @@ fn subjects<'a>(record: &'a Record, change: &'a Override) -> impl Iterator<Item 
 /// Returns a group in which the change itself has not taken effect yet.
 fn unfinished<'a>(record: &'a Record, change: &'a Override) -> Option<&'a GroupSpec> {
     let has_instance = |name: &str| {
-        subjects(record, change).any(|(_, it)| it.primitive() == name && node_running(record, it).is_some())
+        subjects(record, change).any(|(_, it)| it.primitive() == name && record.node_running(&it.id).is_some())
     };
     let is_open = |spec: &ResourceSpec| match change {
         Override::Standby(node) => record.is_admitted(node),
@@ -70,7 +58,7 @@ fn failed_starts(record: &Record, change: &Override) -> Vec<String> {
 
 fn success(record: &Record, change: &Override) -> String {
     let mut nodes: Vec<&str> =
-        subjects(record, change).filter_map(|(_, it)| node_running(record, it)).map(NodeName::as_str).collect();
+        subjects(record, change).filter_map(|(_, it)| record.node_running(&it.id)).map(NodeName::as_str).collect();
     nodes.sort_unstable();
     nodes.dedup();
     let nodes = nodes.join(", ");
@@ -98,8 +86,7 @@ pub(super) fn override_outcome(
         let reason = format!("`hearth {change}` was undone by a later change before it was complete");
         return Some(Reply::Failed { reason, help: Some("see `hearth timeline`".to_owned()) });
     }
-    let is_down =
-        |group: &&GroupSpec| !is_running(record, group) && !record.overrides.enabled_members(group).is_empty();
+    let is_down = |group: &&GroupSpec| !record.is_running(group) && !record.overrides.enabled_members(group).is_empty();
     let down = || groups.iter().filter_map(|id| record.model.group(id)).filter(is_down);
     let unfinished = unfinished(record, change);
     if unfinished.is_none() && down().next().is_none() {

@@ -1,5 +1,6 @@
 //! Replaces the texts that a reload has read by those of a version or of a key rotation, and writes them once they are accepted.
 
+use super::referenced;
 use super::store::Store;
 use crate::files::{Replacement, mode_for, protect, replace_together};
 use crate::setup::Folders;
@@ -34,17 +35,30 @@ fn mode_of(path: &Path) -> Option<u32> {
 
 /// Returns true if the files on disk are neither the running ones nor those of a version that is waiting for a restart.
 pub(crate) fn has_edits(folders: &Folders, on_disk: &ConfigFiles, running: &Sources) -> bool {
-    let store = Store::of(&folders.state);
-    *on_disk != config_files(running) && store.installed().and_then(|id| store.get(id)).as_ref() != Some(on_disk)
+    *on_disk != config_files(running) && Store::of(&folders.state).installed_files().as_ref() != Some(on_disk)
 }
 
 /// Writes the files that differ from those on disk, and removes those that `files` does not have: all of that or nothing.
 pub(crate) fn install(folders: &Folders, on_disk: &ConfigFiles, files: &ConfigFiles) -> io::Result<()> {
     let changed = || on_disk.texts().into_iter().zip(files.texts()).filter(|(old, new)| old != new);
     for ((name, old), _) in changed() {
-        old.map_or(Ok(()), |text| Store::of(&folders.state).keep_replaced(name, text))?;
+        old.map_or(Ok(()), |text| Store::of(&folders.state).keep_replaced(name, text.as_bytes()))?;
     }
-    let (kinds, mut replacements) = ([FileKind::HaCf, FileKind::Haresources, FileKind::Crm], Vec::new());
+
+    // The scripts come first, so that no configuration names one that is still missing.
+    let mut copies = Vec::new();
+    for (path, old) in referenced::compare(folders, files).copies {
+        if let Some(old) = old.as_ref().and_then(referenced::bytes) {
+            Store::of(&folders.state).keep_replaced(&path, &old)?;
+        }
+        let new = &files.referenced[&path];
+        let bytes = referenced::bytes(new).ok_or_else(|| io::Error::other(format!("the copy of {path} is damaged")))?;
+        copies.push((path, bytes, new.mode & 0o777));
+    }
+    let mut replacements: Vec<_> =
+        copies.iter().map(|(name, bytes, mode)| Replacement { name, bytes: Some(bytes), mode: *mode }).collect();
+
+    let kinds = [FileKind::HaCf, FileKind::Haresources, FileKind::Crm];
     for (kind, ((name, old), (_, new))) in kinds.into_iter().zip(on_disk.texts().into_iter().zip(files.texts())) {
         let path = folders.config.join(name);
         new.map_or(Ok(()), |text| protect(&path, kind, text))?;

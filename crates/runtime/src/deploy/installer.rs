@@ -15,8 +15,9 @@ impl Deploy {
     /// Installs `version` in the background, and keeps trying until that succeeds or is superseded.
     pub(crate) fn install(&self, version: ConfigVersion, base: u64) {
         let mut state = self.state();
+        let is_late = state.wanted.is_none();
         (state.wanted, state.failure) = (Some(version.id), None);
-        tokio::spawn(self.clone().keep_trying(version, base));
+        tokio::spawn(self.clone().keep_trying(version, base, is_late));
     }
 
     /// Gives up a version that could not be installed, because an operator has loaded other files instead.
@@ -28,10 +29,12 @@ impl Deploy {
         tokio::spawn(async move { this.with_store(move |store| store.set_installed(id)).await });
     }
 
-    async fn keep_trying(self, version: ConfigVersion, base: u64) {
+    /// `is_late`: the version may have been committed long ago, so its files may have been edited and reloaded since.
+    async fn keep_trying(self, version: ConfigVersion, base: u64, mut is_late: bool) {
         let mut pause = RETRY.0;
         while self.state().wanted == Some(version.id) {
-            let Err(reason) = self.attempt(&version, base).await else { return };
+            let Err(reason) = self.attempt(&version, base, is_late).await else { return };
+            is_late = true;
             let is_new = {
                 let mut state = self.state();
                 state.wanted == Some(version.id) && state.failure.replace(reason.clone()).as_ref() != Some(&reason)
@@ -48,12 +51,13 @@ impl Deploy {
         self.0.post.input(Input::NotInstalled { number: version.number, reason });
     }
 
-    async fn attempt(&self, version: &ConfigVersion, base: u64) -> Result<(), String> {
-        let id = version.id;
+    async fn attempt(&self, version: &ConfigVersion, base: u64, is_late: bool) -> Result<(), String> {
+        let (id, _installing) = (version.id, self.0.installing.lock().await);
         if self.with_store(Store::installed).await? == Some(id) {
             return Ok(());
         }
         let files = match self.with_store(move |store| store.get(id)).await? {
+            Some(files) if is_late && version.node != self.0.local => self.download(version).await.unwrap_or(files),
             Some(files) => files,
             None => self.download(version).await?,
         };
@@ -61,7 +65,8 @@ impl Deploy {
             return Ok(());
         }
         let (number, keeps_edits) = (version.number, version.kind == VersionKind::Step);
-        let outcome = self.load(Edit::Version { files, number, base, keeps_edits }).await?;
+        let outcome = self.load(Edit::Version { files: files.clone(), number, base, keeps_edits }).await?;
+        self.clone().update_baseline(Some(files)).await;
         if !outcome.check.needs_restart.is_empty() {
             self.report(version, "the files are installed; restart hearthd to load them".to_owned());
         }
@@ -74,7 +79,7 @@ impl Deploy {
         let mut peers = self.state().nodes.clone();
         peers.retain(|node| *node != self.0.local);
         peers.sort_by_key(|node| *node != version.node);
-        for peer in peers {
+        for peer in peers.into_iter().take_while(|_| self.state().wanted == Some(version.id)) {
             if let FileResult::Fetched { files, newer } = self.run(&peer, FileOperation::Fetch(version.id)).await {
                 let (id, stored) = (version.id, files.clone());
                 // A stored version would be installed by the next attempt, in place of the newer files.

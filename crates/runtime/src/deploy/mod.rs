@@ -3,15 +3,18 @@
 
 pub(crate) mod edit;
 mod installer;
+pub(crate) mod referenced;
 mod rpc;
 mod store;
 
 pub use edit::{config_files, with_files};
+pub use referenced::find as referenced_files;
 pub use rpc::{random_bytes, receive_frames};
 
 use crate::control::MainRequest;
 use crate::messages::Post;
 use crate::reload::{Edit, Job, Outcome};
+use crate::setup::Folders;
 use hearth_config::{Config, KeyMethod, Keys, Sources};
 use hearth_control::{ConfigFiles, FileOperation, FileResult, KeyStep, Progress};
 use hearth_types::NodeName;
@@ -27,11 +30,14 @@ pub(crate) struct Deploy(Arc<Shared>);
 
 struct Shared {
     local: NodeName,
+    folders: Folders,
     store: Store,
     rpc: Rpc,
     post: Post,
     main: mpsc::Sender<MainRequest>,
     state: Mutex<State>,
+    /// Held during an attempt to install a version, so that an older one cannot finish after a newer one.
+    installing: tokio::sync::Mutex<()>,
 }
 
 struct State {
@@ -51,14 +57,32 @@ impl Deploy {
     pub(crate) fn new(
         config: &Config,
         running: Sources,
-        state: &Path,
+        folders: &Folders,
         post: Post,
         main: mpsc::Sender<MainRequest>,
     ) -> Deploy {
-        let (store, rpc) = (Store::of(state), Rpc::new(post.clone()));
+        let (store, rpc) = (Store::of(&folders.state), Rpc::new(post.clone()));
         let (running, nodes, keys) = (Arc::new(running), config.cluster.nodes.clone(), config.keys.clone());
         let state = Mutex::new(State { running, nodes, keys, wanted: None, failure: None, rotation: None });
-        Deploy(Arc::new(Shared { local: config.cluster.local.clone(), store, rpc, post, main, state }))
+        let (local, installing) = (config.cluster.local.clone(), tokio::sync::Mutex::default());
+        let folders = folders.clone();
+        let deploy = Deploy(Arc::new(Shared { local, folders, store, rpc, post, main, state, installing }));
+        tokio::spawn(deploy.clone().update_baseline(None));
+        deploy
+    }
+
+    /// Records the present contents of the files that an installed `version`, or else the running configuration, refers to.
+    async fn update_baseline(self, version: Option<ConfigFiles>) {
+        // Reloads and installations would otherwise overwrite each other's update.
+        let _installing = match version {
+            Some(_) => None,
+            None => Some(self.0.installing.lock().await),
+        };
+        let (folders, running) = (self.0.folders.clone(), self.running());
+        let update =
+            move |_: &Store| referenced::update_baseline(&folders, &version.unwrap_or_else(|| config_files(&running)));
+        // Without a baseline, an edited file counts as one that differs on purpose, and `hearth apply` says so.
+        let _ = self.with_store(update).await;
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -75,6 +99,7 @@ impl Deploy {
         let mut state = self.state();
         (state.running, state.nodes, state.keys) =
             (Arc::new(sources), config.cluster.nodes.clone(), config.keys.clone());
+        tokio::spawn(self.clone().update_baseline(None));
     }
 
     /// Handles a frame from the driver of a peer.
@@ -115,6 +140,10 @@ impl Deploy {
             }
             FileOperation::Fetch(id) => self.fetch(id).await,
             FileOperation::Running => Ok(FileResult::Running(self.current_files().await?)),
+            FileOperation::Attach(files) => {
+                let folders = self.0.folders.clone();
+                Ok(FileResult::Running(self.with_store(move |_| referenced::attach(&folders, files)).await?))
+            }
             FileOperation::Progress(id) => {
                 if self.with_store(Store::installed).await? == Some(id) {
                     return Ok(FileResult::Progress(Progress::Installed));
@@ -137,7 +166,7 @@ impl Deploy {
         let running = self.running();
         self.with_store(move |store| {
             let on_disk = crate::files::read(Path::new(&running.directory)).ok().map(|it| config_files(&it));
-            let installed = store.installed().and_then(|id| store.get(id));
+            let installed = store.installed_files();
             on_disk.filter(|files| Some(files) == installed.as_ref()).unwrap_or_else(|| config_files(&running))
         })
         .await
@@ -148,7 +177,8 @@ impl Deploy {
         let files = files.ok_or("the files of that version are not stored there")?;
         let current = self.current_files().await?;
         let is_superseded = installed == Some(id) && current != files;
-        Ok(FileResult::Fetched { files, newer: is_superseded.then_some(current) })
+        let newer = is_superseded.then(|| ConfigFiles { referenced: files.referenced.clone(), ..current });
+        Ok(FileResult::Fetched { files, newer })
     }
 
     async fn rotate_key(&self, rotation: u64, step: KeyStep) -> Result<FileResult, String> {

@@ -1,10 +1,11 @@
 //! The files of each version, in `versions` of the state directory. Only root can read them.
 //!
-//! `ID.json` holds one version, `installed` the id of the one that this node has installed last, and `replaced/` the files that
-//! this has overwritten.
+//! `ID.json` holds one version, `installed` the id of the one that this node has installed last, `replaced/` the files that
+//! this has overwritten, and `baseline` the digests of the referenced files before any local edit.
 
 use crate::files::replace;
 use hearth_control::ConfigFiles;
+use std::collections::BTreeMap;
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -51,15 +52,31 @@ impl Store {
         u64::from_str_radix(std::fs::read_to_string(self.0.join("installed")).ok()?.trim(), 16).ok()
     }
 
+    pub(super) fn installed_files(&self) -> Option<ConfigFiles> {
+        self.get(self.installed()?)
+    }
+
+    /// Returns the digests by relative path. A damaged file counts as empty.
+    pub(super) fn baseline(&self) -> BTreeMap<String, String> {
+        let bytes = std::fs::read(self.0.join("baseline")).unwrap_or_default();
+        serde_json::from_slice(&bytes).unwrap_or_default()
+    }
+
+    pub(super) fn set_baseline(&self, digests: &BTreeMap<String, String>) -> io::Result<()> {
+        create(&self.0)?;
+        replace(&self.0.join("baseline"), &serde_json::to_vec(digests)?)
+    }
+
     pub(super) fn set_installed(&self, id: u64) -> io::Result<()> {
         create(&self.0)?;
         replace(&self.0.join("installed"), format!("{id:016x}\n").as_bytes())
     }
 
     /// Keeps a copy of a configuration file that is about to be overwritten.
-    pub(super) fn keep_replaced(&self, name: &str, text: &str) -> io::Result<()> {
-        create(&self.0.join("replaced"))?;
-        replace(&self.0.join("replaced").join(name), text.as_bytes())
+    pub(super) fn keep_replaced(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+        let path = self.0.join("replaced").join(name);
+        path.parent().map_or(Ok(()), create)?;
+        replace(&path, bytes)
     }
 }
 
@@ -76,6 +93,15 @@ mod tests {
         assert!(files.ha_cf.unwrap().contains("node "));
         assert!(files.haresources.is_some() && files.crm.is_none());
         assert_eq!(files.modes["ha.cf"], 0o644);
+    }
+
+    #[test]
+    fn a_stored_version_with_a_script_opens() {
+        let store = Store::of(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cargo/stored/history-2")));
+        let script = &store.installed_files().unwrap().referenced["resource.d/web"];
+        assert_eq!(super::super::referenced::bytes(script).unwrap(), b"#!/bin/sh\nexit 0\n");
+        assert_eq!((script.mode, script.replaces.len(), script.is_edited), (0o755, 1, true));
+        assert_eq!(store.baseline()["resource.d/web"], super::super::referenced::digest(script));
     }
 
     #[test]

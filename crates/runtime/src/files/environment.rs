@@ -15,12 +15,23 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug)]
 pub struct System {
     scripts: Scripts,
+    /// The files that are about to be installed, by absolute path, with their bytes and modes.
+    pending: BTreeMap<PathBuf, (Vec<u8>, u32)>,
 }
 
 impl System {
     /// The machine, with the scripts of `directory`/resource.d before all others.
     pub fn new(directory: &Path) -> Self {
-        System { scripts: scripts(directory, NodeName::new("check")) }
+        System { scripts: scripts(directory, NodeName::new("check")), pending: BTreeMap::new() }
+    }
+
+    /// Answers from now on as if this file had been installed.
+    pub(crate) fn assume(&mut self, path: PathBuf, bytes: Vec<u8>, mode: u32) {
+        self.pending.insert(path, (bytes, mode));
+    }
+
+    fn is_pending_program(&self, path: &Path) -> bool {
+        self.pending.get(path).is_some_and(|(_, mode)| mode & 0o111 != 0)
     }
 
     /// Folders of scripts in order of search, and the class of what lies there.
@@ -117,7 +128,9 @@ impl Environment for System {
     }
 
     fn script(&self, name: &str) -> Option<(AgentClass, String)> {
-        self.scripts.file_of(name).map(|(class, path)| (class, path.display().to_string()))
+        let pending = self.scripts.ha_dir.join("resource.d").join(name);
+        let pending = self.is_pending_program(&pending).then_some((AgentClass::Heartbeat, pending));
+        pending.or_else(|| self.scripts.file_of(name)).map(|(class, path)| (class, path.display().to_string()))
     }
 
     fn scripts(&self) -> Vec<String> {
@@ -142,7 +155,9 @@ impl Environment for System {
         // Any other slash would leave the folders.
         let plain = !kind.trim_start_matches("external/").contains('/');
         let found = folders.iter().filter(|_| plain).map(|folder| format!("{folder}{kind}"));
-        full.into_iter().chain(found).find(|path| is_executable(Path::new(path)))
+        full.into_iter()
+            .chain(found)
+            .find(|path| is_executable(Path::new(path)) || self.is_pending_program(Path::new(path)))
     }
 
     fn not_a_program(&self, path: &str) -> Option<String> {
@@ -152,6 +167,7 @@ impl Environment for System {
             return (!is_found).then(|| format!("it is not in {}", search.display()));
         }
         match std::fs::metadata(path) {
+            _ if self.is_pending_program(Path::new(path)) => None,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Some("does not exist".to_owned()),
             Err(error) => Some(format!("cannot be accessed: {error}")),
             Ok(facts) if !facts.is_file() => Some("is not a file".to_owned()),
@@ -161,6 +177,9 @@ impl Environment for System {
     }
 
     fn text(&self, path: &str) -> Result<String, String> {
+        if let Some((bytes, _)) = self.pending.get(Path::new(path)) {
+            return super::decoded(bytes).map_err(|why| format!("this is {why}"));
+        }
         let missing = || std::io::Error::from(nix::errno::Errno::ENOENT);
         let text = super::read_text(Path::new(path)).and_then(|text| text.ok_or_else(missing));
         text.map_err(|error| error.to_string())

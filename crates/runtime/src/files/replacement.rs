@@ -6,8 +6,8 @@
 use super::named;
 use std::fs::{File, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Component, Path, PathBuf};
 
 const JOURNAL: &str = ".hearth-install";
 /// The mode of a new file, unless the caller chooses another.
@@ -15,6 +15,7 @@ const PRIVATE: u32 = 0o600;
 
 /// The change of one file in a directory.
 pub(crate) struct Replacement<'a> {
+    /// Its relative path. Missing subdirectories are created.
     pub(crate) name: &'a str,
     /// `None` removes the file.
     pub(crate) bytes: Option<&'a [u8]>,
@@ -76,7 +77,11 @@ pub(crate) fn replace_together(directory: &Path, replacements: &[Replacement<'_>
         for Replacement { name, bytes, mode } in replacements {
             let path = directory.join(name);
             if let Some(bytes) = bytes {
-                let staged = stage(&path, bytes, *mode).and_then(|()| sync_directory_of(&target_and_staged(&path)?.1));
+                let subdirectory = path.parent().unwrap_or(directory);
+                let created = std::fs::DirBuilder::new().recursive(true).mode(0o755).create(subdirectory);
+                let staged = created
+                    .and_then(|()| stage(&path, bytes, *mode))
+                    .and_then(|()| sync_directory_of(&target_and_staged(&path)?.1));
                 staged.map_err(|error| named(&path, &error))?;
             }
             journal += &format!("{} {name}\n", if bytes.is_some() { "replace" } else { "remove" });
@@ -102,7 +107,8 @@ pub(crate) fn complete_replacement(directory: &Path) -> io::Result<()> {
         return Ok(());
     }
     for line in super::read_text(&journal)?.unwrap_or_default().lines() {
-        let Some((action, name)) = line.split_once(' ').filter(|(_, name)| !name.contains('/')) else { continue };
+        let is_inside = |name: &str| Path::new(name).components().all(|it| matches!(it, Component::Normal(_)));
+        let Some((action, name)) = line.split_once(' ').filter(|(_, name)| is_inside(name)) else { continue };
         let path = directory.join(name);
         match action {
             "replace" => unless_done(&path, rename_staged(&path))?,

@@ -82,6 +82,8 @@ impl Job {
                 review.undone.join(", ")
             ));
         }
+        let remedy = "correct the constraints, or use `hearth reload --force`";
+        refusals.extend(review.stranded.iter().map(|clause| format!("{clause}; {remedy}")));
         refusals.extend(review.missing.iter().map(|resource| {
             format!(
                 "{resource} cannot start on this node, which lacks its agent, program or interface, and a running resource would be \

@@ -391,11 +391,13 @@ impl Player<'_> {
         let daemons = self.running_daemons();
         let mut first = *self.rng.pick(&daemons);
         if self.world.site.layout.applies {
+            // The judge knows only the design that was drawn last.
+            self.world.site.layout.reverts = false;
             return self.world.act(&Act::Feature(first, FeatureAct::Apply(variant)));
         }
         if self.plan.loads {
             self.world.tell(format!("configure load on {}", self.world.site.name(first)));
-            self.world.request(first, Request::Rewrite { before: current, text });
+            self.world.request(first, Request::Rewrite { before: current, text, previous: None });
             return;
         }
         if daemons.len() < self.design.nodes {

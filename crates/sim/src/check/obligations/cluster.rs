@@ -97,7 +97,8 @@ fn check_provider(site: &Site, group: &GroupSpec, (owner, others): (usize, &[usi
 
 /// Requires that every node has installed the latest version, and that the cluster runs its resources.
 fn check_versions(site: &Site, record: &Record, open: &mut Open) {
-    let Some(variant) = record.versions.list.last().and_then(|version| site.versions.get(&version.id)) else { return };
+    let latest = record.versions.list.iter().rfind(|version| version.kind.is_installed());
+    let Some(variant) = latest.and_then(|version| site.versions.get(&version.id)) else { return };
     // The files may be gone, or the cluster state may be older than them.
     if site.excuse.forgot {
         return;

@@ -50,7 +50,7 @@ fn assert_demotion_is_first(stop: impl Fn(&mut World, usize)) {
 fn load(world: &mut World, node: usize, text: String) {
     let before = hearth_config::crm_digest(&world.site.layout.crm[0].text);
     world.site.layout.add_crm(&text);
-    world.request(node, Request::Rewrite { before, text });
+    world.request(node, Request::Rewrite { before, text, previous: None });
 }
 
 /// Harm: the primary acknowledges writes after its replicas have stopped, and another node is promoted at the next start.

@@ -35,6 +35,7 @@ pub mod readiness;
 mod recovery;
 mod rest;
 mod restores;
+mod reverts;
 mod self_fence;
 mod short;
 mod stateless;

@@ -1,0 +1,147 @@
+//! Keeps what is needed to revert a configuration change until the DC has seen its effect (R-JOIN-7).
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::format;
+use alloc::string::String;
+use hearth_types::{Admission, ConfigVersion, GroupId, GroupSpec, Index, NodeName, OpAction, ResourceId, VersionKind};
+use serde::{Deserialize, Serialize};
+
+use crate::{Model, Record, Rejection};
+
+/// The first wire version in which the cluster verifies and reverts changes.
+pub const VERIFIES_FROM: u8 = 7;
+
+/// The configuration that a revert restores.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Fallback {
+    /// The version that precedes the one with this number and id.
+    BeforeVersion {
+        /// The number of the new version.
+        number: u64,
+        /// Its id, because another version may have won the race for that number.
+        id: u64,
+    },
+    /// The previous resources.crm.
+    Text {
+        /// Its digest.
+        digest: u64,
+        /// Its text, without fence devices.
+        text: String,
+    },
+}
+
+/// A change that has been committed, and whose effect is not known yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Verification {
+    /// The entry that committed the change.
+    pub began: Index,
+    /// How far it has come.
+    pub stage: VerificationStage,
+    /// The configuration to return to. A revert takes it, so that a change is reverted at most once.
+    pub fallback: Option<Fallback>,
+    /// The groups that were running before the change, under their current ids.
+    pub groups: BTreeSet<GroupId>,
+    /// The groups that were starting or moving, and had not failed. Once the change is in effect, only those that it has edited.
+    pub moving: BTreeSet<GroupId>,
+    /// The nodes that were running a group.
+    pub owners: BTreeMap<NodeName, Admission>,
+}
+
+/// The progress of a [`Verification`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum VerificationStage {
+    /// The nodes are installing the new files.
+    Installing,
+    /// The new resources are configured.
+    InEffect,
+    /// The nodes are installing the previous files.
+    Reverting,
+}
+
+impl Record {
+    /// Begins to verify the change that the same batch has committed.
+    pub(crate) fn begin_verification(&mut self, fallback: &Fallback) -> Result<(), Rejection> {
+        self.spoken_from(VERIFIES_FROM)?;
+        if matches!(fallback, Fallback::BeforeVersion { number, id } if self.version_before(*number, *id).is_none()) {
+            return Ok(());
+        }
+
+        let groups: BTreeSet<GroupId> = self.running_groups().map(|group| group.id.clone()).collect();
+        let owners = groups.iter().filter_map(|group| Some(&self.assignments.get(group)?.node));
+        let owners = owners.filter_map(|node| Some((node.clone(), self.nodes.get(node)?.admission))).collect();
+        let moving = self.model.groups.iter().filter(|group| !groups.contains(&group.id) && self.is_moving(group));
+        let moving = moving.map(|group| group.id.clone()).collect();
+        let (began, stage, fallback) = (self.applied, VerificationStage::Installing, Some(fallback.clone()));
+        self.versions.verification = Some(Verification { began, stage, fallback, groups, moving, owners });
+        Ok(())
+    }
+
+    /// Keeps the change of the entry `began`, or reverts it because of `harm`. Does nothing if a newer change has replaced it.
+    pub(crate) fn end_verification(&mut self, began: Index, harm: Option<&str>, wall_ms: u64) -> Result<(), Rejection> {
+        self.spoken_from(VERIFIES_FROM)?;
+        let Some(mut verification) = self.versions.verification.take_if(|it| it.began == began) else { return Ok(()) };
+        let Some((harm, fallback)) = harm.zip(verification.fallback.take()) else { return Ok(()) };
+
+        match fallback {
+            Fallback::BeforeVersion { number, id } => {
+                let Some(previous) = self.version_before(number, id) else { return Ok(()) };
+                // The nodes have stored the files under the id of the previous version.
+                let revert = ConfigVersion {
+                    number: self.next_version_number(),
+                    kind: VersionKind::Applied,
+                    by: "hearthd".into(),
+                    wall_ms,
+                    comment: format!("automatic revert of version {number}"),
+                    ..previous.clone()
+                };
+                self.commit_version(&revert)?;
+            }
+            Fallback::Text { digest, text } => {
+                let Some(current) = self.written.as_ref().map(|written| written.digest) else { return Ok(()) };
+                self.rewrite(current, digest, &text)?;
+            }
+        }
+        self.versions.verification = Some(Verification { stage: VerificationStage::Reverting, ..verification });
+        self.versions.last_revert = Some((began, harm.into()));
+        Ok(())
+    }
+
+    /// Advances the verification after the configured resources have changed from those of `before`.
+    pub(crate) fn follow_verification(&mut self, before: &Model) {
+        let Some(verification) = self.versions.verification.take() else {
+            self.versions.last_revert = None;
+            return;
+        };
+        match verification.stage {
+            VerificationStage::Installing => {
+                let groups = self.successors(before, &verification.groups);
+                let mut moving = self.successors(before, &verification.moving);
+                moving.retain(|id| self.model.group(id) != before.group(id));
+                self.versions.verification =
+                    Some(Verification { stage: VerificationStage::InEffect, groups, moving, ..verification });
+            }
+            // A reload has replaced the change.
+            VerificationStage::InEffect => {}
+            // The failures that the change has caused would keep the restored groups from starting. A failed stop remains, because
+            // its resource may still be running.
+            VerificationStage::Reverting => self.failures.retain(|(_, _, action), failure| {
+                failure.index < verification.began || matches!(action, OpAction::Stop | OpAction::Probe)
+            }),
+        }
+    }
+
+    /// Returns true if a group has a node, or is leaving one, and none of its members has failed to start.
+    fn is_moving(&self, group: &GroupSpec) -> bool {
+        let is_active = group.resources.iter().any(|member| self.active_nodes(&member.id).next().is_some());
+        let is_member = |id: &ResourceId| group.resources.iter().any(|member| member.id == *id);
+        let has_failed = self.failures.keys().any(|(id, _, action)| *action == OpAction::Start && is_member(id));
+        (is_active || self.assignments.contains_key(&group.id)) && !has_failed
+    }
+
+    fn version_before(&self, number: u64, id: u64) -> Option<&ConfigVersion> {
+        let mut pairs = self.versions.list.windows(2);
+        Some(&pairs.rfind(|pair| (pair[1].number, pair[1].id) == (number, id))?[0])
+    }
+}

@@ -1,0 +1,40 @@
+//! Describes what a change does to the scripts and other files that the configuration refers to.
+
+use hearth_control::{ConfigFiles, FileCheck};
+use std::collections::BTreeMap;
+
+/// The result of checking a change on each online node.
+type Checks<'a> = [(&'a str, FileCheck)];
+
+/// Returns each path with the nodes for which `paths` lists it.
+fn nodes_by_path<'a>(checks: &'a Checks<'a>, paths: fn(&FileCheck) -> Vec<&String>) -> BTreeMap<&'a str, Vec<&'a str>> {
+    let mut nodes: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (node, check) in checks {
+        paths(check).into_iter().for_each(|path| nodes.entry(path).or_default().push(node));
+    }
+    nodes
+}
+
+/// Returns each file that will be written on some node, with a line about it. `offline` nodes will get the files that were edited.
+pub(super) fn planned(files: &ConfigFiles, checks: &Checks<'_>, offline: &[String]) -> Vec<(String, String)> {
+    let mut nodes = nodes_by_path(checks, |check| check.copies.keys().collect());
+    for (path, _) in files.referenced.iter().filter(|(_, file)| file.is_edited && !offline.is_empty()) {
+        nodes.entry(path).or_default().extend(offline.iter().map(String::as_str));
+    }
+    nodes.into_iter().map(|(path, nodes)| (path.to_owned(), format!("{path} to {}", nodes.join(", ")))).collect()
+}
+
+/// Returns a note for each file of which a node keeps its own contents.
+pub(super) fn kept(checks: &Checks<'_>) -> Vec<String> {
+    let note = |(path, nodes): (&str, Vec<&str>)| {
+        format!("{path} differs on {}, and is kept; to replace it, delete it there", nodes.join(", "))
+    };
+    nodes_by_path(checks, |check| check.differing.iter().collect()).into_iter().map(note).collect()
+}
+
+/// Returns `before` with the contents that the change will replace, so that a revert or a rollback restores them.
+pub(super) fn with_replaced(mut before: ConfigFiles, checks: &Checks<'_>) -> ConfigFiles {
+    let replaced = checks.iter().flat_map(|(_, check)| &check.copies);
+    before.referenced.extend(replaced.filter_map(|(path, old)| Some((path.clone(), old.clone()?))));
+    before
+}

@@ -1,0 +1,120 @@
+//! Decides on the DC whether a configuration change is kept or reverted (R-JOIN-7).
+
+use crate::report::health::root_cause;
+use crate::report::view::View;
+use hearth_cib::{Entry, Record, Verification, VerificationStage};
+use hearth_control::{GroupHealth, RunState};
+use hearth_scheduler::{Blocker, Demand};
+use hearth_types::{Index, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// The interval at which the groups are evaluated. Each evaluation costs one plan.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// How long a group must stay down to count as failed. Between its attempts on two nodes it is down for a moment.
+const FAILED_FOR: Duration = Duration::from_secs(2);
+/// How long the nodes may take to install files, before the verification is given up.
+const INSTALLED_WITHIN: Duration = Duration::from_secs(60);
+/// How long the groups may take to come to rest. A later failure is not attributed to the change.
+const SETTLED_WITHIN: Duration = Duration::from_secs(3600);
+
+/// The DC's timers for the verification in the cluster state. A new DC starts them again.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Verifier {
+    began: Index,
+    stage: VerificationStage,
+    stage_since: Timestamp,
+    down_since: Option<Timestamp>,
+    /// The time of the next evaluation.
+    pub(crate) due: Timestamp,
+}
+
+/// The state of the groups that were running before a change.
+enum Effect {
+    Changing,
+    Running,
+    /// A group is down. The reason is given if the change has caused that.
+    Down(Option<String>),
+}
+
+impl Verifier {
+    /// Returns the next state of the timers, and the verdict if there is one.
+    pub(crate) fn advance(old: Option<Verifier>, view: &View<'_>, now: Timestamp) -> (Option<Verifier>, Option<Entry>) {
+        let Some(record) = view.cluster.record() else { return (None, None) };
+        let Some(verification @ &Verification { began, stage, .. }) = record.versions.verification.as_ref() else {
+            return (None, None);
+        };
+        let fresh = Verifier { began, stage, stage_since: now, down_since: None, due: now };
+        let mut timers = old.filter(|old| (old.began, old.stage) == (began, stage)).unwrap_or(fresh);
+        if now < timers.due {
+            return (Some(timers), None);
+        }
+
+        timers.due = now + INTERVAL;
+        let is_in_effect = stage == VerificationStage::InEffect;
+        let effect = if is_in_effect { effect(view, record, verification) } else { Effect::Changing };
+        timers.down_since = matches!(effect, Effect::Down(_)).then(|| timers.down_since.unwrap_or(now));
+        let is_overdue = now.since(timers.stage_since) >= if is_in_effect { SETTLED_WITHIN } else { INSTALLED_WITHIN };
+        let harm = match effect {
+            Effect::Down(harm) if timers.down_since.is_some_and(|at| now.since(at) >= FAILED_FOR) => harm,
+            Effect::Running => None,
+            _ if is_overdue => None,
+            _ => return (Some(timers), None),
+        };
+
+        let is_proposed = view.cluster.ledger().has_undecided();
+        let verdict = Entry::Verified { began, harm, wall_ms: view.cluster.wall_ms(now).unwrap_or(0) };
+        (Some(timers), (!is_proposed).then_some(verdict))
+    }
+}
+
+fn effect(view: &View<'_>, record: &Record, verification: &Verification) -> Effect {
+    let alive = view.dc.alive(view.cluster);
+    let plan = hearth_scheduler::plan(record, &alive);
+    let groups = view.group_views(Some(record), &plan);
+    let is_watched = |at: &usize| {
+        let id = &record.model.groups[*at].id;
+        let is_wanted = matches!(plan.placements[*at].demand, Demand::Members(_));
+        is_wanted
+            && (verification.groups.contains(id) || verification.moving.contains(id))
+            && record.maintenance_of(id).is_none()
+    };
+    let watched: Vec<usize> = (0..groups.len()).filter(is_watched).collect();
+    let has_removed_running = record.orphans.keys().any(|id| record.holders(id).next().is_some());
+    let is_changing = |at: &usize| groups[*at].health == Some(GroupHealth::Changing);
+    if watched.iter().any(is_changing) || !plan.actions.is_empty() {
+        return Effect::Changing;
+    }
+
+    let down: Vec<usize> = watched.into_iter().filter(|at| groups[*at].is_down()).collect();
+    if down.is_empty() {
+        // A group may still have to stop because a resource that it needed is stopping.
+        return if has_removed_running { Effect::Changing } else { Effect::Running };
+    }
+
+    // After the loss of a node, only an operation that has failed points to the change.
+    let is_undisturbed = verification.owners.iter().all(|(node, admission)| {
+        let is_same_member = record.is_admitted(node) && record.nodes[node].admission == *admission;
+        is_same_member && alive.alive.contains(node) && !alive.leaving.contains(node)
+    });
+    // Constraints that leave a group without a node were reviewed before the change, and are intended.
+    let destinations = hearth_scheduler::destinations(record, &alive, |_, _| false);
+    let is_obstructed = |at: usize| {
+        groups[at].state == RunState::Blocked || matches!(destinations[at].blocker, Some(Blocker::Obstacle(..)))
+    };
+    let has_failed = |at: usize| {
+        let members = &record.model.groups[at].resources;
+        let mut new = record.failures.iter().filter(|(_, failure)| failure.index > verification.began);
+        new.any(|((id, ..), _)| members.iter().any(|member| member.id == *id))
+    };
+    let is_harmed = |at: &usize| {
+        let (cause, is_lost) = (root_cause(record, &plan, *at), groups[*at].health == Some(GroupHealth::Failed));
+        let was_running = verification.groups.contains(&record.model.groups[*at].id);
+        has_failed(*at) || has_failed(cause) || (was_running && is_lost && is_undisturbed && is_obstructed(cause))
+    };
+    match down.into_iter().find(is_harmed) {
+        Some(at) => Effect::Down(Some(format!("{} has not started: {}", groups[at].label(), groups[at].reason))),
+        None if is_undisturbed => Effect::Down(None),
+        None => Effect::Changing,
+    }
+}

@@ -1,0 +1,102 @@
+//! The cluster reverts a change that takes a running group down, whatever happens to the nodes meanwhile (R-JOIN-7).
+
+use crate::stories::by_file::layout;
+use hearth_control::Request;
+use hearth_sim::agent::Flaw;
+use hearth_sim::layout::ms;
+use hearth_sim::{Act, FeatureAct, Site, World, story};
+use hearth_types::Timestamp;
+
+const GOOD: &str = "primitive disk ocf:heartbeat:Dummy\nprimitive web ocf:heartbeat:Dummy\ngroup shop disk web\n";
+const BAD: &str = "primitive disk ocf:heartbeat:Dummy\nprimitive wbe ocf:heartbeat:Dummy\ngroup shop disk wbe\n";
+const NODES: usize = 3;
+
+#[derive(Clone, Copy, Debug)]
+enum Command {
+    Apply,
+    Configure,
+}
+
+/// Returns a cluster that runs `GOOD`, in which `wbe` starts on no node, after node 1 has been given `text`.
+fn changed(seed: u64, command: Command, text: &str) -> World {
+    let mut layout = layout(GOOD, NODES);
+    let variant = layout.add_crm(text);
+    let mut world = World::settled(layout, seed, None);
+    world.run(ms(3000));
+    (0..NODES).for_each(|node| world.act(&Act::Agent { node, resource: "wbe".into(), flaw: Some(Flaw::FailStart) }));
+
+    let (before, previous) = (hearth_config::crm_digest(GOOD), Some(GOOD.to_owned()));
+    match command {
+        Command::Apply => world.act(&Act::Feature(1, FeatureAct::Apply(variant))),
+        Command::Configure => _ = world.request(1, Request::Rewrite { before, text: text.to_owned(), previous }),
+    }
+    world
+}
+
+#[track_caller]
+fn assert_served(World { site, .. }: &World, case: &str) {
+    let story = || story::told(site, Timestamp::ZERO, false) + &story::now(site);
+    assert_eq!(site.running_on(&"web".into()).len(), 1, "{case}\n{}", story());
+}
+
+fn was_reverted(site: &Site) -> bool {
+    let notes = site.nodes().filter_map(|node| site.status(node)).flat_map(|status| status.notes);
+    notes.into_iter().any(|note| note.contains("was reverted"))
+}
+
+/// Harm: the service stays down because the operator's session, or the node that it was on, has ended before the revert.
+#[test]
+fn a_harmful_change_is_reverted_whichever_node_fails_meanwhile() {
+    let faults: [fn(usize) -> Vec<Act>; 4] = [
+        |node| vec![Act::Kill(node), Act::Start(node)],
+        |node| vec![Act::PowerCycle(node)],
+        |node| vec![Act::PowerOff(node)],
+        |node| vec![Act::Split(vec![node])],
+    ];
+    let mut reverts = 0;
+    for (seed, after) in [(4, 150), (0, 0), (2, 20), (6, 1000), (9, 2400), (10, 2900)] {
+        for (kind, fault) in faults.iter().enumerate() {
+            for (command, node) in
+                [Command::Apply, Command::Configure].into_iter().flat_map(|it| (0..NODES).map(move |n| (it, n)))
+            {
+                let mut world = changed(seed, command, BAD);
+                world.run(ms(after));
+                fault(node).iter().for_each(|act| world.act(act));
+                world.run(ms(12_000));
+                let case = format!("{command:?}, fault {kind} of node {node} after {after} ms");
+                // A killed start can leave the resource running. The manual promises no revert for a failure after that.
+                if story::told(&world.site, Timestamp::ZERO, false).contains("wbe: found running as expected") {
+                    continue;
+                }
+                assert_served(&world, &case);
+                reverts += usize::from(was_reverted(&world.site));
+
+                world.act(&Act::Heal);
+                (0..NODES).for_each(|node| world.act(&Act::Start(node)));
+                world.run(ms(8000));
+                assert_served(&world, &case);
+                assert!(world.site.machines.iter().all(|it| it.variant == 0), "{case}: a node has the bad files");
+            }
+        }
+    }
+    assert!(reverts > 100, "only {reverts} changes were committed and reverted");
+}
+
+/// Harm: a good change is taken back because of a resource that it adds, or because a node is lost at that moment.
+#[test]
+fn other_failures_revert_nothing() {
+    let added = format!("{GOOD}primitive wbe ocf:heartbeat:Dummy\n");
+    let renamed = GOOD.replace("web", "www");
+    for command in [Command::Apply, Command::Configure] {
+        let mut world = changed(1, command, &added);
+        world.run(ms(8000));
+        assert!(world.site.machines.iter().all(|it| it.variant == 1) && !was_reverted(&world.site), "{command:?}");
+
+        let mut world = changed(2, command, &renamed);
+        let owner = world.site.running_on(&"web".into())[0];
+        world.run_until(world.site.now + ms(5000), |site| site.running_on(&"web".into()).is_empty());
+        world.act(&Act::PowerOff(owner));
+        world.run(ms(8000));
+        assert_eq!(world.site.running_on(&"www".into()).len(), 1, "{command:?}");
+    }
+}
