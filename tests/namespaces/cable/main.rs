@@ -72,6 +72,7 @@ mod start;
 mod three;
 mod timers;
 mod tutorial;
+mod typos;
 mod upgrade;
 mod virtual_mac;
 mod witness;

@@ -1,0 +1,86 @@
+//! Mistypes a working configuration as people do, and applies each result under a client (R-JOIN-7).
+//!
+//! `HEARTH_TYPOS` sets the number of mistakes. They are drawn from a fixed seed.
+
+use crate::apply::{SERVER, edit, file};
+use crate::bench::{Bench, UDP};
+use hearth_control::Status;
+use hearth_lab::{Files, now};
+use hearth_sim::Rng;
+use std::collections::BTreeMap;
+
+const HARESOURCES: &str = "a name::shop 10.77.0.50/24/eth0 server::one check::/bin/true needs::/bin/true\n";
+const CRM: &str = "primitive vip IPaddr2 params ip=10.77.0.60 cidr_netmask=24 nic=eth0 op monitor interval=1s\n\
+                   primitive mail IPaddr2 params ip=10.77.0.61 cidr_netmask=24 nic=eth0\n\
+                   location home vip 100: b\ncolocation together inf: mail vip\norder first Mandatory: vip mail\n";
+
+/// Returns `text` with one character dropped, doubled or swapped, with a wrong interface, or with a missing colon.
+fn mistype(text: &str, rng: &mut Rng) -> String {
+    let mut bytes = text.as_bytes().to_vec();
+    let at = rng.index(bytes.len() - 1);
+    let find_from = |pattern: &str| text[at..].find(pattern).map(|found| at + found).or_else(|| text.find(pattern));
+    match (rng.below(8), find_from("eth"), find_from(":")) {
+        (0, Some(interface), _) => bytes[interface + 3] = b'7',
+        (1, _, Some(colon)) => _ = bytes.remove(colon),
+        (2 | 3, ..) => bytes.insert(at, bytes[at]),
+        (4 | 5, ..) => bytes.swap(at, at + 1),
+        _ => _ = bytes.remove(at),
+    }
+    String::from_utf8(bytes).unwrap()
+}
+
+fn is_serving(status: &Status) -> bool {
+    status.quorum && status.groups.len() >= 3 && status.groups.iter().all(|group| group.state == "started")
+}
+
+fn apply(bench: &Bench, more: &[&str]) -> (Option<i32>, String) {
+    let output = bench.cluster.hearth("a", &[&["apply", "--yes", "-d", "/mnt/ha.d"], more].concat()).unwrap();
+    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+/// Harm: one wrong character leaves a service down.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn no_typo_leaves_a_service_down() {
+    let count = std::env::var("HEARTH_TYPOS").map_or(15, |count| count.parse().unwrap());
+    // The service accepts only its own name, like one that reads a file of that name.
+    let server = SERVER.replace("[ $1 != bad ]", "[ $1 = one ]");
+    let (haresources, crm, scripts) = (HARESOURCES.into(), Some(CRM.into()), vec![("server".into(), server)]);
+    let bench = Bench::cold(Files { haresources, crm, scripts, ..Files::default() }, UDP).warm();
+    bench.wait("a", "everything is running", |status| is_serving(status) && status.wire >= Some(7));
+
+    let mut rng = Rng::new(1, "typos");
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    for _ in 0..count {
+        let name = *rng.pick(&["haresources", "haresources", "resources.crm", "ha.cf"]);
+        let good = file(&bench, "a", name);
+        let mistyped = mistype(&good, &mut rng);
+        edit(&bench, "a", name, |_| mistyped.clone());
+        let (code, said) = apply(&bench, &[]);
+        let has_address = |status: &Status| status.resources.iter().any(|it| it.id.starts_with("10.77.0.50/"));
+        let status = bench.cluster.status("b").unwrap();
+        let outcome = match code {
+            Some(6) => "refused",
+            Some(2) if said.contains("was reverted") => "reverted",
+            Some(0 | 1) if has_address(&status) => "harmless",
+            Some(0) => "another address",
+            _ => "still down",
+        };
+        *counts.entry(outcome).or_default() += 1;
+        if outcome == "still down" {
+            eprintln!("{name}:\n{mistyped}\nexit code {code:?}:\n{said}");
+        } else if outcome != "another address" {
+            bench.wait("b", &format!("everything is running after:\n{mistyped}\n{said}"), |status| {
+                status.groups.iter().all(|group| group.state == "started")
+            });
+            bench.served_by(bench.cluster.status("b").unwrap().groups[0].node.as_deref().unwrap(), now());
+        }
+
+        edit(&bench, "a", name, |_| good);
+        let (code, said) = apply(&bench, &["--force"]);
+        assert!(matches!(code, Some(0 | 1)), "the working {name} after:\n{mistyped}\n{said}");
+        bench.wait("b", "the working configuration is running", is_serving);
+    }
+    eprintln!("{count} typos: {counts:?}");
+    assert!(!counts.contains_key("still down"), "{counts:?}");
+}
