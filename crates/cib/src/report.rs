@@ -35,6 +35,7 @@ impl Record {
         let (resource, node, upto) = (&report.resource, &report.node, report.upto);
         match &report.what {
             ReportKind::Started => {
+                self.forget_replaced_keys(resource, node);
                 self.may_run(resource, node, upto);
                 self.set_state(resource, node, ResourceState::Started);
                 self.check_wire.remove(resource);
@@ -92,6 +93,19 @@ impl Record {
                     self.count(report, OpAction::Probe, None, &message);
                 }
             }
+        }
+    }
+
+    /// Releases the old keys of an edited resource that has been restarted in place. Its flag is never cleared during that restart.
+    fn forget_replaced_keys(&mut self, resource: &ResourceId, node: &NodeName) {
+        let was_stale = self.states.get(&(resource.clone(), node.clone())) == Some(&ResourceState::Stale);
+        let is_only_here = self.active_nodes(resource).all(|active| active == node);
+        if self.wire_version >= crate::VERIFIES_FROM
+            && was_stale
+            && is_only_here
+            && self.model.resource(resource).is_some()
+        {
+            self.orphans.remove(resource);
         }
     }
 

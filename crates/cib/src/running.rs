@@ -22,6 +22,11 @@ impl Record {
         self.active_nodes(id).find(|node| self.wants(id, node).is_some() && self.is_started(id, node))
     }
 
+    /// Returns true if a resource that was removed from the configuration has not stopped yet.
+    pub fn has_removed_running(&self) -> bool {
+        self.orphans.keys().any(|id| self.model.resource(id).is_none() && self.holders(id).next().is_some())
+    }
+
     /// Returns the groups that continue the `running` ones of the model `before`. If one of those has no successor with its id or
     /// one of its resources, every new group may be its replacement.
     pub fn successors(&self, before: &Model, running: &BTreeSet<GroupId>) -> BTreeSet<GroupId> {

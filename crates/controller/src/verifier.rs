@@ -1,18 +1,24 @@
 //! Decides on the DC whether a configuration change is kept or reverted (R-JOIN-7).
 
+use crate::cluster::Cluster;
 use crate::report::health::root_cause;
 use crate::report::view::View;
 use hearth_cib::{Entry, Record, Verification, VerificationStage};
 use hearth_control::{GroupHealth, RunState};
 use hearth_scheduler::{Blocker, Demand};
-use hearth_types::{Index, Timestamp};
+use hearth_types::{Index, NodeName, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+
+/// The attribute of a node that is applying new parameters by a reload, which changes no state unless it fails. It is a stored format.
+pub(crate) const RELOADING: &str = "reloading";
 
 /// The interval at which the groups are evaluated. Each evaluation costs one plan.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// How long a group must stay down to count as failed. Between its attempts on two nodes it is down for a moment.
 const FAILED_FOR: Duration = Duration::from_secs(2);
+/// How long the DC waits for an owner to confirm that it has the change. One that cannot install the files never does.
+const CONFIRMED_WITHIN: Duration = Duration::from_secs(5);
 /// How long the nodes may take to install files, before the verification is given up.
 const INSTALLED_WITHIN: Duration = Duration::from_secs(60);
 /// How long the groups may take to come to rest. A later failure is not attributed to the change.
@@ -24,6 +30,10 @@ pub(crate) struct Verifier {
     began: Index,
     stage: VerificationStage,
     stage_since: Timestamp,
+    /// The last entry at that time.
+    stage_index: Index,
+    /// Whether every owner had confirmed the change at the previous evaluation, so that its reports have arrived by now.
+    is_confirmed: bool,
     down_since: Option<Timestamp>,
     /// The time of the next evaluation.
     pub(crate) due: Timestamp,
@@ -44,7 +54,15 @@ impl Verifier {
         let Some(verification @ &Verification { began, stage, .. }) = record.versions.verification.as_ref() else {
             return (None, None);
         };
-        let fresh = Verifier { began, stage, stage_since: now, down_since: None, due: now };
+        let fresh = Verifier {
+            began,
+            stage,
+            stage_since: now,
+            stage_index: record.applied,
+            is_confirmed: false,
+            down_since: None,
+            due: now,
+        };
         let mut timers = old.filter(|old| (old.began, old.stage) == (began, stage)).unwrap_or(fresh);
         if now < timers.due {
             return (Some(timers), None);
@@ -52,7 +70,11 @@ impl Verifier {
 
         timers.due = now + INTERVAL;
         let is_in_effect = stage == VerificationStage::InEffect;
-        let effect = if is_in_effect { effect(view, record, verification) } else { Effect::Changing };
+        // Until an owner has reported a restart, its group seems to be running with the new definition.
+        let effect =
+            if is_in_effect && timers.is_confirmed { effect(view, record, verification) } else { Effect::Changing };
+        timers.is_confirmed |= now.since(timers.stage_since) >= CONFIRMED_WITHIN
+            || verification.owners.keys().all(|owner| has_change(view.cluster, record, owner, timers.stage_index));
         timers.down_since = matches!(effect, Effect::Down(_)).then(|| timers.down_since.unwrap_or(now));
         let is_overdue = now.since(timers.stage_since) >= if is_in_effect { SETTLED_WITHIN } else { INSTALLED_WITHIN };
         let harm = match effect {
@@ -68,6 +90,15 @@ impl Verifier {
     }
 }
 
+/// Returns true if a node has loaded the files of the configured resources, and has applied the log up to `index`.
+fn has_change(cluster: &Cluster, record: &Record, node: &NodeName, index: Index) -> bool {
+    if node == cluster.local() {
+        return cluster.digest().1 == record.digest;
+    }
+    let heartbeat = cluster.members().peer(node).and_then(|peer| peer.last_heartbeat.as_ref());
+    heartbeat.is_some_and(|it| it.digest.1 == record.digest && it.decided >= index)
+}
+
 fn effect(view: &View<'_>, record: &Record, verification: &Verification) -> Effect {
     let alive = view.dc.alive(view.cluster);
     let plan = hearth_scheduler::plan(record, &alive);
@@ -80,16 +111,16 @@ fn effect(view: &View<'_>, record: &Record, verification: &Verification) -> Effe
             && record.maintenance_of(id).is_none()
     };
     let watched: Vec<usize> = (0..groups.len()).filter(is_watched).collect();
-    let has_removed_running = record.orphans.keys().any(|id| record.holders(id).next().is_some());
     let is_changing = |at: &usize| groups[*at].health == Some(GroupHealth::Changing);
-    if watched.iter().any(is_changing) || !plan.actions.is_empty() {
+    let is_reloading = alive.alive.iter().any(|node| record.attribute(node, RELOADING).is_some());
+    if watched.iter().any(is_changing) || is_reloading || !plan.actions.is_empty() {
         return Effect::Changing;
     }
 
     let down: Vec<usize> = watched.into_iter().filter(|at| groups[*at].is_down()).collect();
     if down.is_empty() {
         // A group may still have to stop because a resource that it needed is stopping.
-        return if has_removed_running { Effect::Changing } else { Effect::Running };
+        return if record.has_removed_running() { Effect::Changing } else { Effect::Running };
     }
 
     // After the loss of a node, only an operation that has failed points to the change.

@@ -53,6 +53,11 @@ impl Local {
 }
 
 impl Executor {
+    /// Returns true if a managed resource is running with outdated parameters that a reload may still apply.
+    pub fn is_reloading(&self) -> bool {
+        self.resources.iter().any(|(id, it)| it.changed() && it.may_reload() && !self.is_left_alone(id))
+    }
+
     pub(crate) fn reload(&mut self, id: &ResourceId, survey: &Survey, out: &mut Vec<ExecutorOutput>) {
         let Some(it) = self.resources.get(id).filter(|it| it.op.is_none() && it.changed()) else { return };
         if survey.intent(id) == Intent::Run && self.applies_changes() && !survey.must_stop(id) && !survey.probing {

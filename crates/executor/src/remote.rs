@@ -53,6 +53,12 @@ impl Executor {
 
     /// Returns true if a restart is to be reported. Besides dependents, it delays starts and promotions on other nodes.
     pub(crate) fn reports_restart(&self, it: &Local, survey: &Survey) -> bool {
+        // The DC verifies a new definition by the start that follows.
+        let is_verified = self.record.as_ref().is_some_and(|record| record.wire_version >= hearth_cib::VERIFIES_FROM);
+        if is_verified && it.needs_restart() && self.is_restarting(it, survey) {
+            return true;
+        }
+
         let Some(edges) = self.graph.edges(&it.spec) else { return false };
         let is_awaited = edges.is_awaited_remotely && (edges.remote_dependents.is_empty() || edges.is_observed);
         let delays_others = || is_awaited || self.roles_of(it).next().is_some();

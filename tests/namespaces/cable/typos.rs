@@ -56,7 +56,7 @@ fn no_typo_leaves_a_service_down() {
         let good = file(&bench, "a", name);
         let mistyped = mistype(&good, &mut rng);
         edit(&bench, "a", name, |_| mistyped.clone());
-        let (code, said) = apply(&bench, &[]);
+        let (code, said) = apply(&bench, &["--timeout", "30"]);
         let has_address = |status: &Status| status.resources.iter().any(|it| it.id.starts_with("10.77.0.50/"));
         let status = bench.cluster.status("b").unwrap();
         let outcome = match code {

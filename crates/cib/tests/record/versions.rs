@@ -134,4 +134,5 @@ fn the_stored_forms_of_a_verification_open() {
     let mut it = cluster(VERIFIES_FROM);
     it.ok(attribute);
     assert_eq!(it.0.attribute(&"a".into(), "local-settings"), Some("9f3c5d2e80b17a41"));
+    assert_eq!(it.0.attribute(&"a".into(), "reloading"), Some("yes"));
 }

@@ -51,7 +51,7 @@ pub(crate) fn history(cluster: &Cluster, record: &Record) -> Reply {
         online: names(online),
         offline: names(offline),
         is_current,
-        is_settled: is_current && record.orphans.keys().all(|id| record.holders(id).next().is_none()),
+        is_settled: is_current && !record.has_removed_running(),
         can_revert: record.wire_version >= VERIFIES_FROM,
         is_verifying: record.versions.verification.is_some(),
         last_revert: record.versions.last_revert.clone().map(|(index, harm)| (index.0, harm)),

@@ -7,6 +7,7 @@ use crate::node::Node;
 use crate::report::addressing::{LOCAL_SETTINGS, local_settings};
 use crate::resources::adoption::advance_adoption;
 use crate::resources::{executor_policy, note_executor};
+use crate::verifier::RELOADING;
 use crate::{Output, Severity};
 use hearth_cib::{Entry, ReportKind};
 use hearth_config::Medium;
@@ -72,7 +73,9 @@ impl Node {
         let is_not_a_network = |it: &Medium| matches!(it, Medium::Serial { .. } | Medium::Disk { .. });
         let is_heard = || cluster.config().cluster.media.iter().any(is_not_a_network);
         let no_carrier = (self.lease.is_cut_off(cluster) && is_heard()).then(|| "yes".to_owned());
+        let is_reloading = record.versions.verification.is_some() && self.resources.executor().is_reloading();
         let attributes = self.resources.attributes_mut();
+        attributes.set_local(cluster, now, RELOADING, is_reloading.then(|| "yes".to_owned()));
         attributes.set_local(cluster, now, hearth_forecast::NO_CARRIER, no_carrier);
         attributes.set_local(cluster, now, hearth_forecast::CANNOT_FENCE, self.fencing.unfenceable_nodes(cluster));
         attributes.set_local(cluster, now, hearth_forecast::CANNOT_LOCK, cannot_lock);

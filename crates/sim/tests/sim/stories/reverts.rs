@@ -100,3 +100,41 @@ fn other_failures_revert_nothing() {
         assert_eq!(world.site.running_on(&"www".into()).len(), 1, "{command:?}");
     }
 }
+
+/// Harm: the old address of an edited resource counts as running for ever, so that no other resource can have it.
+#[test]
+fn an_edited_address_is_released() {
+    for owner in ["a", "b", "c"] {
+        let good = format!("primitive web IPaddr2 params ip=10.0.0.7\nlocation home web 100: {owner}\n");
+        let mut layout = layout(&good, NODES);
+        let bad = good.replace("10.0.0.7", "10.0.0.8");
+        layout.add_crm(&bad);
+        let mut world = World::settled(layout, 1, None);
+        world.run(ms(3000));
+        let before = hearth_config::crm_digest(&good);
+        world.request(1, Request::Rewrite { before, text: bad, previous: Some(good) });
+        world.run(ms(5000));
+        let status = world.site.status(0).unwrap();
+        assert_eq!(status.resources.len(), 1, "the old address still counts as running on {owner}");
+    }
+}
+
+/// Harm: the DC keeps a change of parameters before the owner has restarted the resource with them.
+#[test]
+fn a_slow_restart_with_new_parameters_is_awaited_on_every_node() {
+    for owner in ["a", "b", "c"] {
+        let good = format!("primitive web ocf:heartbeat:Dummy params port=1\nlocation home web 100: {owner}\n");
+        let mut layout = layout(&good, NODES);
+        let bad = good.replace("port=1", "port=2");
+        layout.add_crm(&bad);
+        let mut world = World::settled(layout, 1, None);
+        world.run(ms(3000));
+        (0..NODES)
+            .for_each(|node| world.act(&Act::Agent { node, resource: "web".into(), flaw: Some(Flaw::HangStart) }));
+        let before = hearth_config::crm_digest(&good);
+        world.request(1, Request::Rewrite { before, text: bad, previous: Some(good) });
+        // Each node waits for the start timeout of 60 s.
+        world.run(ms(190_000));
+        assert!(was_reverted(&world.site), "{}", story::told(&world.site, Timestamp::ZERO, false));
+    }
+}
