@@ -12,7 +12,7 @@ use crate::{ChangeKind, Model, Record, Rejection};
 pub const MAINTENANCE_FROM: u8 = 5;
 
 /// What is in maintenance.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MaintenanceSubject {
     /// Everything.

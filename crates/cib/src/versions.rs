@@ -43,6 +43,27 @@ impl Versions {
     pub fn is_empty(&self) -> bool {
         *self == Versions::default()
     }
+
+    /// Returns true if the history has this version, under any number. A later return to the same files is another version.
+    pub fn contains(&self, version: &ConfigVersion) -> bool {
+        self.list.iter().any(|known| (known.id, known.wall_ms) == (version.id, version.wall_ms))
+    }
+
+    /// Returns the latest version that was installed, rather than only saved.
+    pub fn installed(&self) -> Option<&ConfigVersion> {
+        self.list.iter().rfind(|version| version.kind.is_installed())
+    }
+
+    /// Returns the latest version that a merge has set aside, unless an operator has applied another one since.
+    pub fn set_aside(&self) -> Option<&ConfigVersion> {
+        // The merge itself repeats the version that stays in force, with its id.
+        let is_new = |version: &ConfigVersion| {
+            version.kind.is_installed()
+                && self.list.iter().filter(|other| (other.id, other.wall_ms) == (version.id, version.wall_ms)).count()
+                    == 1
+        };
+        self.list.iter().rev().take_while(|version| !is_new(version)).find(|version| version.is_set_aside())
+    }
 }
 
 impl Record {

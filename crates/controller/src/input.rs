@@ -88,7 +88,7 @@ pub enum Input {
     },
     /// The timeouts that the fence agents' meta-data ask for: the value for [`hearth_config::Fencing::advised`].
     FenceTimeouts(std::collections::BTreeMap<String, hearth_config::ActionTimeouts>),
-    /// The wall clock, at the start and whenever it was set. It dates failures for display and decides nothing.
+    /// The wall clock, at the start and whenever it was set. It dates failures for display, and orders contrary commands in a merge.
     WallClock {
         /// Wall time at which the node's own clock was zero, in milliseconds since 1970.
         boot_ms: u64,

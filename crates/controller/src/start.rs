@@ -151,6 +151,7 @@ pub(crate) fn begin(start: Start) -> Result<Node, StartError> {
         rewriting: Rewriting::default(),
         installer: crate::admin::versions::Installer::default(),
         verifier: None,
+        merger: crate::admin::merge::Merger::default(),
         requests: Requests::default(),
         due: (now, TimerKind::Keepalive),
         idle: Default::default(),

@@ -104,7 +104,7 @@ impl Ledger {
         }
         let name = self.next_name();
         let record = match self.record.clone() {
-            None => Record { permit: Some(permit), ..Record::found(name, vec![own]) },
+            None => self.inherit(Record { permit: Some(permit), ..Record::found(name, vec![own]) }),
             Some(mut record) => {
                 let entry = Entry::Epoch { name, voters: vec![own], permit: Some(permit) };
                 if record.apply(record.applied.next(), &entry).is_err() {
@@ -114,6 +114,8 @@ impl Ledger {
             }
         };
         self.enter(record);
+        // The accepted entries precede everything that the peer has done alone, however long ago that was.
+        self.stamp(0);
         self.inviting = None;
         for entry in entries {
             self.propose(entry);
@@ -127,7 +129,9 @@ impl Ledger {
 
     /// Gives up an epoch that another one overtook or beat, or that this daemon cannot speak: this node has none until it
     /// is let in again, by another epoch. In this one it would vote without what it accepted before (R-LEDGER-3).
+    /// The operators' changes are retained (R-LEDGER-10).
     pub fn give_up_epoch(&mut self) {
+        self.retain_changes();
         if let Some(record) = &self.record {
             self.durable.give_up(record.epoch.clone(), &record.lineage);
             self.founding.given_up.clone_from(&self.durable.given_up);

@@ -9,6 +9,7 @@ use crate::durable::{Durable, EpochState, NextEpoch};
 use crate::founding::Founding;
 use crate::message::LedgerMessage;
 use crate::paxos::{Beginning, Paxos};
+use crate::retained::Retained;
 use crate::rollback::Marks;
 use crate::storage::{Item, Journal, Line, Log};
 use hearth_cib::{Entry, Record, Rejection};
@@ -114,6 +115,11 @@ pub struct Ledger {
     /// A note that waits for the next write.
     #[serde(default)]
     pub(crate) deferred_deadtimes: Option<crate::Deadtimes>,
+    #[serde(default)]
+    pub(crate) retained: Retained,
+    /// True if `retained` waits for the next write.
+    #[serde(default)]
+    pub(crate) is_retained_unstored: bool,
     /// A write failed: nothing that this run promises can be kept (R-LEDGER-3).
     pub(crate) stopped: bool,
 }
@@ -146,6 +152,8 @@ impl Clone for Ledger {
             waited: self.waited,
             marks: self.marks.clone(),
             deferred_deadtimes: self.deferred_deadtimes.clone(),
+            retained: self.retained.clone(),
+            is_retained_unstored: self.is_retained_unstored,
             stopped: self.stopped,
         };
         if let Some(state) = copy.durable.epoch.as_mut() {
@@ -199,9 +207,12 @@ impl Ledger {
             waited: 0,
             marks,
             deferred_deadtimes: None,
+            retained: Retained::default(),
+            is_retained_unstored: false,
             stopped: false,
         };
         ledger.load_epoch();
+        ledger.load_retained();
         ledger.out.clear();
         ledger.durable.mark = ledger.marks.began;
         Ok(ledger)

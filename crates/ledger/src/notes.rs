@@ -96,6 +96,7 @@ impl Ledger {
 
     /// Adds the deferred notes to the write that is being prepared.
     pub(crate) fn write_deferred_notes(&mut self) {
+        self.store_retained();
         if let Some(deadtimes) = self.deferred_deadtimes.take() {
             self.set_longest_deadtimes(&deadtimes);
         }
@@ -150,7 +151,7 @@ impl Ledger {
         self.set_note(key, if value { "yes" } else { "" });
     }
 
-    fn value<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
+    pub(crate) fn value<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
         serde_json::from_str(self.note(key)?).ok()
     }
 
@@ -158,7 +159,7 @@ impl Ledger {
         self.value::<(NodeName, T)>(key).filter(|(stored, _)| stored == node).map(|(_, value)| value)
     }
 
-    fn set_value<T: Serialize>(&mut self, key: &str, value: Option<T>) {
+    pub(crate) fn set_value<T: Serialize>(&mut self, key: &str, value: Option<T>) {
         match value {
             // None of the types above can fail to serialise.
             Some(value) => self.set_note(key, &serde_json::to_string(&value).unwrap_or_default()),

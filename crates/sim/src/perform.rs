@@ -52,7 +52,10 @@ impl World {
             }
             Act::Restore(node) => self.restore(*node),
             Act::Trouble(node, permille) => self.site.machines[*node].agents.trouble = *permille,
-            Act::StepClock(node, seconds) => self.site.machines[*node].clock.wall_step_ms += seconds * 1000,
+            Act::StepClock(node, seconds) => {
+                self.site.machines[*node].clock.wall_step_ms += seconds * 1000;
+                self.tell_wall_clock(*node);
+            }
             Act::WrongKey(node, wrong) => self.site.machines[*node].wrong_key = *wrong,
             Act::Package(node, version) => self.site.machines[*node].package = *version,
             Act::Deadtime(node, deadtime) => self.set_deadtime(*node, *deadtime),

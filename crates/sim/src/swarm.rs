@@ -60,8 +60,6 @@ impl Run {
 pub struct Verdict {
     /// What was wrong, if anything.
     pub complaints: Vec<Complaint>,
-    /// The violations that the daemon is known to commit.
-    pub known_gaps: Vec<Complaint>,
     /// What it ordered and knew, if it was wanted.
     pub trace: Option<Trace>,
     /// The run for a person.
@@ -76,7 +74,7 @@ pub fn judge(run: &Run, mutant: Option<Mutant>) -> Verdict {
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
         let text = text.unwrap_or_else(|| "without a word".to_owned());
         let complaint = Complaint { at: Timestamp::ZERO, checker: "panic", text };
-        Verdict { complaints: vec![complaint], known_gaps: Vec::new(), trace: None, story: String::new() }
+        Verdict { complaints: vec![complaint], trace: None, story: String::new() }
     })
 }
 
@@ -92,7 +90,7 @@ pub fn run(run: &Run, mutant: Option<Mutant>, trace: bool) -> Verdict {
         told = story::told(&world.site, Timestamp::ZERO, false);
         told.push_str(&story::now(&world.site));
     }
-    Verdict { known_gaps: world.known_gaps().to_vec(), complaints: world.complaints, trace: world.trace, story: told }
+    Verdict { complaints: world.complaints, trace: world.trace, story: told }
 }
 
 /// Runs it, and hashes what [`World::hash_outputs`] says; restless: no daemon leaves out what it need not judge again, and

@@ -18,6 +18,9 @@ use hearth_wire::Message;
 use std::fmt::Write as _;
 use std::time::Duration;
 
+/// The wall time at which every story begins, in milliseconds since 1970.
+const WALL_CLOCK_ORIGIN_MS: i64 = 1_700_000_000_000;
+
 /// What a run comes to, as hashes: two builds with equal outputs decide the same, whatever the state is made of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Trace {
@@ -251,6 +254,7 @@ impl World {
             self.tell_carrier(node, link);
         }
         self.tell_homes(node);
+        self.tell_wall_clock(node);
         if self.site.layout.self_fence.is_some() {
             self.feed(node, Input::SelfFenceSeen(Ok(())));
         }
@@ -266,6 +270,13 @@ impl World {
         site.wire_version = site.wire_version.max(record.map_or(0, |record| record.wire_version));
         let forgets = site.nodes().any(|node| site.is_outdated(node) && site.machines[node].disk.state.is_some());
         site.excuse.forgot |= forgets;
+    }
+
+    /// Reports the wall clock to a node's daemon, as its driver does at the start and when the clock is set.
+    pub(crate) fn tell_wall_clock(&mut self, node: usize) {
+        let (clock, now) = (&self.site.machines[node].clock, self.site.now);
+        let boot_ms = WALL_CLOCK_ORIGIN_MS + clock.wall_ms(now) - (clock.local(now).0 / 1_000_000) as i64;
+        self.feed(node, Input::WallClock { boot_ms: boot_ms.max(0) as u64 });
     }
 
     pub(crate) fn tell_carrier(&mut self, node: usize, link: usize) {
@@ -378,11 +389,6 @@ impl World {
                 hash(&mut trace.state, &mut self.lines, format_args!("{:?}", hearth_recording::checkpoint(controller)));
             }
         }
-    }
-
-    /// Returns the violations that the daemon is known to commit. They are not among the complaints.
-    pub fn known_gaps(&self) -> &[Complaint] {
-        self.checkers.known_gaps()
     }
 
     /// From now on the gaps of an address are measured.

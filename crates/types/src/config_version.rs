@@ -23,6 +23,22 @@ pub struct ConfigVersion {
     pub comment: String,
 }
 
+/// The beginning of the comment of a version that was set aside. It is a stored format.
+const SET_ASIDE: &str = "not in force after a conflict: ";
+
+impl ConfigVersion {
+    /// Returns this version as the history keeps it after it has lost against a change on another node.
+    pub fn set_aside(&self) -> ConfigVersion {
+        let comment = [SET_ASIDE, &self.comment].concat();
+        ConfigVersion { kind: VersionKind::Saved, comment, ..self.clone() }
+    }
+
+    /// Returns true if this version has lost against a change on another node.
+    pub fn is_set_aside(&self) -> bool {
+        self.kind == VersionKind::Saved && self.comment.starts_with(SET_ASIDE)
+    }
+}
+
 /// How a version came about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -1,7 +1,7 @@
 //! What a node remembers across restarts of its daemon: events, the time of a failure, and a state that an older release reads.
 
 use crate::bench::{Bench, PATIENCE, UDP};
-use hearth_control::TimelineEvent;
+use hearth_control::{RunState, Status, TimelineEvent};
 use hearth_lab::{Files, wait_until};
 use std::os::unix::fs::PermissionsExt;
 use std::time::Duration;
@@ -60,6 +60,45 @@ fn events_outlive_the_daemon_without_a_recording() {
     assert_eq!(runs.len(), 2, "{runs:?}");
     let stored = std::fs::read_to_string(bench.cluster.lab.room("b").join("state/events/current.jsonl")).unwrap();
     assert!(stored.contains("shop::") && !stored.contains(PASSWORD), "{stored}");
+}
+
+/// Harm: the node that was stopped first boots alone, starts a service that an operator has stopped, and erases the history.
+/// R-LEDGER-10
+#[test]
+#[ignore = "needs root: ./run test"]
+fn commands_and_versions_survive_the_boot_of_the_node_that_stopped_first() {
+    let bench = shop("");
+    let apply = |name: &str, address: &str| {
+        let path = bench.cluster.lab.room(name).join("ha.d/haresources");
+        let text = std::fs::read_to_string(&path).unwrap();
+        std::fs::write(&path, format!("{text}a {address}/24/eth0\n")).unwrap();
+        bench.order(name, &["apply", "--yes", "-m", address, "-d", "/mnt/ha.d"]);
+    };
+    let disabled = |status: &Status| -> Vec<String> {
+        status.resources.iter().filter(|it| it.disabled).map(|it| it.id.chars().take(10).collect()).collect()
+    };
+    apply("a", "10.77.0.51");
+    bench.order("a", &["resource", "stop", &format!("shop::--password={PASSWORD}")]);
+    bench.order("a", &["resource", "stop", "10.77.0.51"]);
+    stop(&bench, "a");
+    bench.order("b", &["resource", "start", "10.77.0.51"]);
+    apply("b", "10.77.0.52");
+    stop(&bench, "b");
+
+    bench.cluster.start("a").unwrap();
+    let alone =
+        bench.wait("a", "a serves alone", |status| status.groups.iter().any(|it| it.state == RunState::Started));
+    assert_eq!(disabled(&alone).len(), 2, "{alone:#?}");
+    rejoin(&bench, "b");
+    for name in ["a", "b"] {
+        let is_merged = |status: &Status| status.groups.iter().filter(|it| it.state == RunState::Started).count() == 3;
+        assert_eq!(disabled(&bench.wait(name, "all three groups are running", is_merged)), ["shop::--pa"]);
+        let machine = bench.cluster.lab.machine(name).unwrap();
+        let history = machine.command(env!("CARGO_BIN_EXE_hearth")).arg("history").output().unwrap().stdout;
+        let history = String::from_utf8(history).unwrap();
+        assert!(history.contains("10.77.0.51") && history.contains("10.77.0.52"), "{history}");
+        assert!(!bench.cluster.lab.room(name).join("shop-runs").exists());
+    }
 }
 
 /// Harm: an old failure looks as if it had just happened, on a node that was restarted or was down at the time.

@@ -62,8 +62,9 @@ fn previous(cluster: &Cluster<'_>) -> Result<(u64, ConfigFiles), Trouble> {
     }
 
     let versions = &cluster.history.versions;
+    let was_in_force = |it: &ConfigVersion| it.kind != VersionKind::Step && !it.is_set_aside();
     let mut newest = u64::MAX;
-    while let Some(version) = versions.iter().rfind(|it| it.number <= newest && it.kind != VersionKind::Step) {
+    while let Some(version) = versions.iter().rfind(|it| it.number <= newest && was_in_force(it)) {
         let files = files_of(cluster, version)?;
         let replaces_script = || {
             let checks = cluster.check(&files)?;

@@ -2,6 +2,7 @@
 
 pub(crate) mod change_nodes;
 pub(crate) mod maintenance;
+pub(crate) mod merge;
 pub(crate) mod move_groups;
 pub(crate) mod overrides;
 pub(crate) mod release;

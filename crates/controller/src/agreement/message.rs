@@ -84,6 +84,8 @@ pub(crate) enum PeerMessage {
         /// The user who gave the command.
         by: String,
     },
+    /// When the sender last saw each operator command change (R-LEDGER-10). An older daemon drops this message.
+    Stamps(hearth_ledger::Stamps),
 }
 
 /// Something that all copies of a resource hear (`notify`).
@@ -136,6 +138,7 @@ impl PeerMessage {
             | PeerMessage::ForeignAddresses(_)
             | PeerMessage::Adopting(_)
             | PeerMessage::ConfirmedOff { .. }
+            | PeerMessage::Stamps(_)
             | PeerMessage::LeaseBounds(_) => false,
             PeerMessage::Relay { message, .. } => message.is_repeated(),
             PeerMessage::Ledger(message) => message.is_repeated(),
@@ -199,6 +202,14 @@ impl Agreement {
     pub(crate) fn share_lease_bounds(&mut self, cluster: &Cluster) {
         if !cluster.has_equal_deadtimes() {
             cluster.members().peers().for_each(|(peer, _)| self.send_lease_bounds(cluster, peer));
+        }
+    }
+
+    /// Sends this node's stamps to `peer`, if there are any.
+    pub(crate) fn send_stamps(&mut self, cluster: &Cluster, peer: &NodeName) {
+        let stamps = cluster.ledger().stamps();
+        if !stamps.is_empty() {
+            self.send_to(cluster, peer, &PeerMessage::Stamps(stamps.clone()));
         }
     }
 

@@ -87,7 +87,7 @@ pub(crate) struct Cluster {
     /// The tiebreaker by which the daemon before knew the other one of two to go on alone.
     #[serde(default)]
     counted_before: Option<hearth_wire::Tiebreaker>,
-    /// The newest [`crate::Input::WallClock`]. No decision depends on it.
+    /// The newest [`crate::Input::WallClock`]. It decides only which of two contrary commands a merge keeps.
     #[serde(default)]
     boot_wall_ms: Option<u64>,
     /// Wall time of the newest failure of each resource on this node, in milliseconds since 1970.

@@ -58,7 +58,9 @@ impl Cluster {
 
     /// Whether every daemon of the record can read that a machine is off (R-WIRE-6).
     pub(crate) fn may_say_fenced(&self) -> bool {
-        self.record().is_some_and(|record| record.wire_version >= FENCED_FROM)
+        // An epoch that this node founds alone inherits the retained version.
+        let version = self.record().map(|record| record.wire_version).or(self.ledger.retained_wire_version());
+        version.is_some_and(|version| version >= FENCED_FROM)
     }
 
     /// The name of a permit in the record: one that every daemon of the pair can read. What the older one clears there,

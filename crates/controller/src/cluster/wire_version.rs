@@ -304,7 +304,9 @@ impl Cluster {
             return;
         };
         let since = since.unwrap_or(now);
-        let must_wait = version > RELEASED_WIRE_VERSION && self.ledger.mark_at_start() > 0;
+        // There is no return to protect from a version that the abandoned epoch was using already.
+        let must_wait = version > RELEASED_WIRE_VERSION.max(self.ledger.retained_wire_version().unwrap_or(0))
+            && self.ledger.mark_at_start() > 0;
         if must_wait && now < since + TRIED {
             self.wire_versions.next_since = Some(since);
             return;

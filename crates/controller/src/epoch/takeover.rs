@@ -81,6 +81,10 @@ impl EpochState {
         permit: &Permit<'_>,
     ) {
         let Permit { peer, kind, reason, .. } = permit;
+        if cluster.ledger().retained_wire_version().is_some_and(|version| !cluster.speaks(version)) {
+            // The new epoch would inherit a version that this daemon does not support.
+            cluster.ledger_mut().discard_retained();
+        }
         let (stored_kind, forced) = (cluster.permit_to_say(*kind), forced_entry(cluster, permit));
         let weight = cluster.record().map_or(0, |record| record.active_on(cluster.local()).count() as u32);
         let text = format!("Continuing without {peer} (permit: {kind}): {reason}.");

@@ -92,6 +92,7 @@ impl Lease {
         };
         cluster.ledger_mut().set_refused_version(Some(record.wire_version));
         cluster.ledger_mut().give_up_epoch();
+        cluster.ledger_mut().discard_retained();
         let mut shadow = record;
         shadow.assignments.clear();
         resources.set_shadow(Some(shadow));

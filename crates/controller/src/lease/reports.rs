@@ -64,13 +64,14 @@ impl Lease {
         is_news
     }
 
-    /// Repeats reports that the record does not show.
+    /// Repeats reports that the record does not show. `Probed` waits while the node `is_merging` (R-LEDGER-10).
     pub(crate) fn report(
         &self,
         cluster: &mut Cluster,
         agreement: &mut Agreement,
         resources: &mut Resources,
         now: Timestamp,
+        is_merging: bool,
     ) {
         let dc = if cluster.ledger().is_learner() { cluster.known_dc() } else { cluster.ledger().dc() };
         resources.follow_dc(now, dc);
@@ -89,7 +90,7 @@ impl Lease {
         // What the DC itself has under way already needs no second entry.
         let node = cluster.record_with_pending().and_then(|record| record.nodes.get(cluster.local()));
         let probed = node.is_some_and(|node| node.probed);
-        if resources.executor().probes_reported() && !probed {
+        if resources.executor().probes_reported() && !probed && !is_merging {
             entries.push(Entry::Probed { node: cluster.local().clone(), incarnation: cluster.incarnation() });
         }
         entries.extend(self.leased_entry(cluster));

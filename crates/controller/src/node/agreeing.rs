@@ -52,6 +52,9 @@ impl Node {
                     if let (hearth_cib::Entry::Clear { subject, .. }, None) = (&*entry, &rejection) {
                         self.resources.clear_missed_addresses(&self.cluster, subject);
                     }
+                    if rejection.is_none() {
+                        self.merger.on_applied(&entry);
+                    }
                     self.dc.note_applied(&self.cluster, &mut self.fx, now, &entry, rejection);
                 }
                 LedgerOut::EpochBegan { epoch, voters } => {
@@ -68,6 +71,11 @@ impl Node {
             self.cluster.note_admissions();
             if self.cluster.pending_record().is_some() && !self.cluster.ledger().has_undecided() {
                 self.cluster.forget_proposals();
+            }
+            let wall_ms = self.cluster.wall_ms(now).unwrap_or(0);
+            if self.cluster.ledger_mut().stamp_changes(wall_ms) {
+                // The stamp of a command must be durable before its success is reported.
+                self.drain_ledger(now);
             }
         }
         changed
@@ -94,6 +102,29 @@ impl Node {
         if voters.len() == 1 && voters[0] == *self.cluster.local() {
             self.lease.set_confirmed();
             self.cluster.ledger_mut().set_heard_peer(false);
+        }
+    }
+
+    /// Sends the DC the reports that the cluster state does not show yet.
+    pub(super) fn send_reports(&mut self, now: Timestamp) {
+        self.lease.report(&mut self.cluster, &mut self.agreement, &mut self.resources, now, self.merger.is_merging());
+    }
+
+    /// Advances the merge of an abandoned epoch, and then releases the report that it has held back.
+    pub(super) fn advance_merge(&mut self, now: Timestamp) {
+        if self.merger.advance(&mut self.cluster, &mut self.agreement, &mut self.requests, &mut self.fx, now) {
+            self.resources.schedule_resend(now);
+        }
+    }
+
+    /// Brings this node's files up to date with the cluster state.
+    pub(super) fn install_agreed_files(&mut self, now: Timestamp) {
+        // This node's files may hold the change that the merge is about to restore.
+        if !self.merger.is_merging() {
+            self.rewriting.go_on_with_file(&mut self.cluster, &mut self.agreement, &mut self.fx, now);
+        }
+        if !self.cluster.ledger().has_unmerged() {
+            self.installer.follow(&self.cluster, &self.lease, &mut self.fx);
         }
     }
 

@@ -73,7 +73,9 @@ impl Node {
             self.agreement.send_foreign_report(&self.cluster, &heartbeat.from);
             self.agreement.send_adoption_report(&self.cluster, &heartbeat.from);
             self.agreement.send_lease_bounds(&self.cluster, &heartbeat.from);
+            self.agreement.send_stamps(&self.cluster, &heartbeat.from);
             self.epoch.peer_restarted(&heartbeat.from);
+            self.merger.forget_peer(&heartbeat.from);
             self.fx.beat_now = true;
             news = true;
         }
@@ -142,6 +144,7 @@ impl Node {
             self.agreement.send_foreign_report(&self.cluster, from);
             self.agreement.send_adoption_report(&self.cluster, from);
             self.agreement.send_lease_bounds(&self.cluster, from);
+            self.agreement.send_stamps(&self.cluster, from);
         }
         for bytes in received.messages {
             // A peer that holds the key and says nonsense is a bug or a version that we do not speak: dropped.
@@ -171,6 +174,7 @@ impl Node {
         match message {
             PeerMessage::Ledger(message) => match *message {
                 LedgerMessage::Join(join) => {
+                    self.agreement.send_stamps(&self.cluster, from);
                     self.epoch.take_join(&mut self.cluster, &self.lease, &mut self.fx, now, from, join);
                 }
                 LedgerMessage::Rival { own, echo } => self.epoch.take_rival(from, own, echo),
@@ -200,6 +204,7 @@ impl Node {
                     self.agreement.share_lease_bounds(&self.cluster);
                 }
             }
+            PeerMessage::Stamps(stamps) => self.merger.store_stamps(from, stamps),
             PeerMessage::ConfirmedOff { node, by } => {
                 self.epoch.overrule_replies(&self.cluster, &mut self.fx, now, &node, &by);
             }
@@ -252,6 +257,8 @@ impl Node {
         if !self.cluster.ledger().has_no_epoch() {
             self.epoch.stop_by_own_record(&mut self.cluster, &mut self.resources, &mut self.lease, &mut self.fx, now);
         }
+        // The retained commands are as old as the disk, and may have been withdrawn long ago.
+        self.cluster.ledger_mut().discard_retained();
         self.cluster.replace_identity(now);
         self.fx.beat_now = true;
     }

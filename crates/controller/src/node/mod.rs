@@ -6,6 +6,7 @@ mod people;
 mod running;
 
 use crate::admin::change_nodes::NodeChanges;
+use crate::admin::merge::Merger;
 use crate::admin::review::Precedence;
 use crate::admin::rewrite::Rewriting;
 use crate::admin::shutdown::shutdown_deadline;
@@ -54,6 +55,8 @@ pub(crate) struct Node {
     pub installer: Installer,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verifier: Option<Verifier>,
+    #[serde(default)]
+    pub merger: Merger,
     pub fx: Effects,
     /// When time alone brings something next, as of the last input.
     pub due: (Timestamp, TimerKind),
@@ -293,7 +296,7 @@ impl Node {
         }
         self.say_all(now, rests);
         if !rests {
-            self.idle.set_found(is_at_rest(&self.view()));
+            self.idle.set_found(is_at_rest(&self.view()) && !self.merger.is_merging());
         }
     }
 
@@ -322,7 +325,7 @@ impl Node {
             || self.resources.executor().unconfirmed_reports().next().is_some()
             || self.fx.events.has_fresh();
         if !stirred {
-            self.lease.report(&mut self.cluster, &mut self.agreement, &mut self.resources, now);
+            self.send_reports(now);
         }
         stirred
     }
@@ -375,6 +378,7 @@ impl Node {
     fn decide(&mut self, now: Timestamp) {
         for _ in 0..ROUNDS_MAX {
             let moved = self.drain_ledger(now);
+            self.advance_merge(now);
             self.dc.follow_failures(&self.cluster, now);
             self.dc.follow_placements(&self.cluster);
             self.fencing.order_keys(&self.cluster, &self.resources, &self.lease, &mut self.fx, now);
@@ -383,7 +387,7 @@ impl Node {
             }
             self.follow_node_checks(now);
             self.run_executor(now);
-            self.lease.report(&mut self.cluster, &mut self.agreement, &mut self.resources, now);
+            self.send_reports(now);
             self.resources.follow_address_reports(&self.cluster, &mut self.fx, now);
             self.publish_local_faults(now);
             self.resources.attributes_mut().tell_attributes(&mut self.cluster, &mut self.agreement, now);
@@ -395,8 +399,7 @@ impl Node {
             }
         }
         self.node_changes.go_on_with_list(&self.cluster, &mut self.agreement, &mut self.fx, now);
-        self.rewriting.go_on_with_file(&mut self.cluster, &mut self.agreement, &mut self.fx, now);
-        self.installer.follow(&self.cluster, &self.lease, &mut self.fx);
+        self.install_agreed_files(now);
         self.resources.follow_hooks(&self.cluster, &mut self.fx, now);
         self.go_on_with_shutdown(now);
     }
@@ -469,6 +472,7 @@ impl Node {
         soonest.judges(self.node_changes.list_deadline(&self.cluster), TimerKind::Operation);
         soonest.judges(self.rewriting.rewrite_deadline(&self.cluster), TimerKind::Operation);
         soonest.judges(self.verifier.map(|verifier| verifier.due), TimerKind::Operation);
+        soonest.judges(self.merger.next_deadline(), TimerKind::Operation);
         soonest.judges(shutdown_deadline(&self.cluster), TimerKind::Operation);
         soonest.judges(self.lease.self_reset().self_fence_deadline(&self.cluster), TimerKind::Operation);
         soonest.judges(self.cluster.disk_deadline(), TimerKind::Ledger);

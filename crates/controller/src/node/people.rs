@@ -331,6 +331,7 @@ impl Node {
             self.agreement.close_channel(name);
             self.epoch.forget_peer(name);
             self.dc.forget_node(name);
+            self.merger.forget_peer(name);
         }
         let new = after.iter().filter(|name| !before.contains(name)).map(|name| format!("{name} was added"));
         let gone = before.iter().filter(|name| !after.contains(name)).map(|name| format!("{name} was removed"));

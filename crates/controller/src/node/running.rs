@@ -196,7 +196,9 @@ impl Node {
                 self.fx.volatile_dirty = true;
                 let entry =
                     Entry::Probed { node: self.cluster.local().clone(), incarnation: self.cluster.incarnation() };
-                self.agreement.submit(&mut self.cluster, vec![entry]);
+                if !self.merger.is_merging() {
+                    self.agreement.submit(&mut self.cluster, vec![entry]);
+                }
             }
             // A round that came due while this node did not run would lead clients back to it (R-MEM-5).
             ExecutorOutput::Announce { resource, burst } => {

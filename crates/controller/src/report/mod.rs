@@ -129,6 +129,7 @@ impl View<'_> {
             stop_reasons: self.dc.stop_reasons().recent(now),
             assigned_since_join: assigned_since_join(self.cluster),
             is_reconfigured: self.dc.stop_reasons().is_reconfigured(now),
+            is_merging: self.cluster.ledger().has_unmerged(),
             failed_checks: failed_checks(self.cluster),
         };
         status
@@ -195,6 +196,7 @@ impl View<'_> {
         notes.extend(
             last_revert.map(|(_, harm)| format!("The last configuration change was reverted, because {harm}.")),
         );
+        notes.extend(self.cluster.record().and_then(crate::admin::merge::conflict_note));
         notes.extend(self.cluster.list_note());
         notes.extend(self.cluster.unlisted_notes(now));
         notes.extend(self.fencing.unsaid_fences(self.cluster));

@@ -311,7 +311,7 @@ pub(crate) fn is_applied(cluster: &Cluster, request: &RequestId) -> bool {
     applied.is_some_and(|(incarnation, number)| *incarnation == request.incarnation && *number >= request.number)
 }
 
-/// Requests that this epoch answered: what is lost with it must be named (R-LEDGER-6).
+/// Returns the commands of this epoch that a merge does not restore (R-LEDGER-6).
 pub(crate) fn requests_of_this_epoch(cluster: &Cluster) -> Vec<String> {
     let forced = cluster.ledger().record().is_some_and(|record| record.permit.is_some());
     if !forced {
@@ -323,9 +323,8 @@ pub(crate) fn requests_of_this_epoch(cluster: &Cluster) -> Vec<String> {
             Some(format!("{by} of {}", names.join(", ")))
         }
         Entry::Failback { by, .. } => Some(by.clone()),
-        Entry::Override { change, by, .. } => Some(format!("{change} by {by}")),
+        Entry::Override { change: change @ Override::Restart(_), by, .. } => Some(format!("{change} by {by}")),
         Entry::Clear { request, .. } => Some(format!("clear {request}")),
-        Entry::Version { version, .. } => Some(format!("configuration version {} by {}", version.number, version.by)),
         _ => None,
     };
     cluster.ledger().entries().flat_map(Entry::parts).filter_map(name).collect()

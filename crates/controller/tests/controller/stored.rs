@@ -15,3 +15,12 @@ fn the_stored_note_of_a_failed_start_is_read() {
     let failure = hearth_executor::OpenFailure { is_start: true, code: Some(1), message: "no such volume".into() };
     assert_eq!(serde_json::from_str::<hearth_executor::OpenFailure>(stored).unwrap(), failure);
 }
+
+/// Harm: a later release does not learn that its peer has withdrawn a command, and restores it in a merge.
+#[test]
+fn the_stored_stamps_of_a_peer_are_understood() {
+    let stamps =
+        b"\xa1\x66Stamps\xa2\x68commands\x81\x82\xa1\x64stop\x62db\xa3\x66author\xf6\x65epoch\x03\x67wall_ms\x05\
+        \x6dconfigured_in\x00";
+    assert!(Controller::understands(stamps));
+}

@@ -149,6 +149,9 @@ struct Served {
     /// There was an outage of which nodes that were off do not know.
     #[serde(skip)]
     is_untold: bool,
+    /// True if a peer has reported an outage for a time in which this node saw the group running.
+    #[serde(skip)]
+    has_correction: bool,
     /// The diagnosis of the last outage, while later facts may still add to it.
     #[serde(skip)]
     diagnosis: Option<Diagnosis>,
@@ -220,6 +223,9 @@ pub(crate) struct Availability {
     /// From when to when it saw nothing.
     #[serde(skip)]
     blind: Option<(u64, u64)>,
+    /// The first time after that at which all nodes were online.
+    #[serde(skip)]
+    reunited_ms: Option<u64>,
     /// The failures in the previous status.
     #[serde(skip)]
     failures: FailureCounts,
@@ -272,10 +278,10 @@ impl Availability {
         let now_ms = status.wall_ms;
         // A clock that was set back changes nothing.
         let before = self.seen_ms.min(now_ms);
-        let is_renamed = self.follow_edits(status);
+        let is_renamed = !status.internal.is_merging && self.follow_edits(status);
         let known = self.groups.len();
         let configured: BTreeSet<&String> = status.groups.iter().map(|group| &group.id).collect();
-        self.groups.retain(|id, _| configured.contains(id));
+        self.groups.retain(|id, _| configured.contains(id) || status.internal.is_merging);
         let mut changed = is_renamed || self.groups.len() != known;
         let is_back = !std::mem::replace(&mut self.has_looked, true);
         let is_missed = status.nodes.iter().any(|node| !node.online);
@@ -331,11 +337,12 @@ impl Availability {
             changed |= served.update_cause(&evidence, group) || span.is_some();
         }
         if is_back {
-            self.blind = Some((before, now_ms));
+            (self.blind, self.reunited_ms) = (Some((before, now_ms)), None);
         }
-        // What others tell of that time may be agreed on a moment later.
+        self.reunited_ms = self.reunited_ms.or((!is_missed).then_some(now_ms));
+        // The node that was running during that time may join much later, and its report follows a moment after that.
         let late = 2 * REST.as_millis() as u64;
-        if let Some(blind) = self.blind.filter(|(_, to_ms)| now_ms.saturating_sub(*to_ms) < late) {
+        if let Some(blind) = self.blind.filter(|_| self.reunited_ms.is_none_or(|at| now_ms.saturating_sub(at) < late)) {
             changed |= self.learn(status, blind);
         }
         self.seen_ms = now_ms;

@@ -17,8 +17,10 @@ const STOP_SPREADS_WITHIN: Duration = ms(300);
 pub struct Commands {
     /// The time of the latest act, and whether the cluster was steady and had been left alone before it.
     latest_act: (Timestamp, bool),
-    /// The nodes in standby, each with the time and the epoch of the confirmation.
-    standby: BTreeMap<usize, (Timestamp, EpochName)>,
+    /// The nodes in standby, each with the time of the command, and the epoch and the node that confirmed it.
+    standby: BTreeMap<usize, (Timestamp, EpochName, usize)>,
+    /// For each node, the time of the latest `hearth node online` that has ended a standby.
+    online: BTreeMap<usize, Timestamp>,
 }
 
 impl Checker for Commands {
@@ -31,14 +33,42 @@ impl Checker for Commands {
             Seen::Act(_) => {
                 self.latest_act = (site.now, site.now.since(self.latest_act.0) > ms(2500) && is_steady(site))
             }
-            Seen::Answered { token, reply: Reply::Done { notes, .. } } => {
+            Seen::Answered { token, reply: Reply::Done { notes, text, .. } } => {
                 if let Some(order) = site.orders.get(token) {
+                    if let Some(target) = standby_target(site, order, false).filter(|_| !text.starts_with("Nothing")) {
+                        self.online.insert(target, order.at);
+                    }
                     self.check_success(site, order, notes.is_empty(), blame);
                 }
             }
             Seen::OpStarted { node, action: OpAction::Start, spec } => self.check_start(site, *node, spec, blame),
             _ => {}
         }
+    }
+
+    /// Requires that no standby has come back after it was ended.
+    fn end(&mut self, site: &Site, blame: &mut Blame<'_>) {
+        let has_wrong_clock = site.machines.iter().any(|machine| machine.clock.wall_step_ms != 0);
+        if site.excuse.forgot || site.excuse.cloned || has_wrong_clock {
+            return;
+        }
+        for (target, since) in &self.online {
+            let begins_it =
+                |it: &Order| standby_target(site, it, true) == Some(*target) && (it.at >= *since || !it.done);
+            let mut records = site.machines.iter().filter_map(|machine| machine.controller.as_ref()?.record());
+            let is_standby = records.any(|record| record.overrides.standby.contains_key(&site.layout.names[*target]));
+            if is_standby && !site.orders.values().any(begins_it) {
+                blame.that(format!("online: {} is in standby again", site.name(*target)));
+            }
+        }
+    }
+}
+
+/// Returns the node that a command puts into standby, or sets online if `begins` is false.
+fn standby_target(site: &Site, order: &Order, begins: bool) -> Option<usize> {
+    match &order.request {
+        Request::NodeStandby { node, on, .. } if *on == begins => site.layout.node(node.as_deref()?),
+        _ => None,
     }
 }
 
@@ -66,7 +96,7 @@ impl Commands {
             }
             Request::NodeStandby { node: target, on: true, wait: true, .. } => {
                 let Some(target) = node(target) else { return };
-                self.standby.insert(target, (order.at, record.epoch.clone()));
+                self.standby.insert(target, (order.at, record.epoch.clone(), order.node));
                 if let Some(spec) = running_on(target).filter(|_| self.is_undisturbed(order)) {
                     blame.that(format!(
                         "standby: the command has succeeded, but {} runs {}",
@@ -92,21 +122,18 @@ impl Commands {
             blame.that(format!("stop --all: {name} starts {}", spec.id));
         }
 
-        let Some((since, epoch)) = self.standby.get(&node) else { return };
-        let ends_it = |order: &Order| {
-            let is_online =
-                matches!(&order.request, Request::NodeStandby { node, on: false, .. } if node.as_deref() == Some(name));
-            is_online && (order.at >= *since || !order.done)
-        };
+        let Some((since, epoch, origin)) = self.standby.get(&node) else { return };
+        let ends_it = |it: &Order| standby_target(site, it, false) == Some(node) && (it.at >= *since || !it.done);
         if site.orders.values().any(ends_it) || site.excuse.forgot || site.excuse.cloned {
             return;
         }
-        let text = format!("standby: {name} starts {}", spec.id);
-        let record = site.machines[node].controller.as_ref().and_then(|it| it.record());
-        match record.is_some_and(|record| record.descends_from(epoch)) {
-            true => blame.that(text),
-            // When two diverged cluster states meet, the commands in the losing one are dropped.
-            false => blame.known_gap(text),
+        let Some(record) = site.machines[node].controller.as_ref().and_then(|it| it.record()) else { return };
+        // A diverged state learns of the command when the node that confirmed it has rejoined. A start that was assigned to
+        // another node before then may still begin.
+        let has_rejoined = record.nodes.get(&site.layout.names[*origin]).is_some_and(|it| it.probed);
+        let is_draining = node != *origin && record.overrides.standby.contains_key(&site.layout.names[node]);
+        if record.descends_from(epoch) || (record.epoch.number > epoch.number && has_rejoined && !is_draining) {
+            blame.that(format!("standby: {name} starts {}", spec.id));
         }
     }
 }

@@ -152,7 +152,6 @@ pub struct Blame<'a> {
     at: Timestamp,
     checker: &'static str,
     complaints: &'a mut Vec<Complaint>,
-    known_gaps: &'a mut Vec<Complaint>,
 }
 
 impl Blame<'_> {
@@ -161,11 +160,6 @@ impl Blame<'_> {
         if self.complaints.len() < COMPLAINTS_MAX {
             self.complaints.push(Complaint { at: self.at, checker: self.checker, text });
         }
-    }
-
-    /// Records a violation that the daemon is known to commit. A test keeps a run that shows it, and fails once it is fixed.
-    pub fn known_gap(&mut self, text: String) {
-        self.known_gaps.push(Complaint { at: self.at, checker: self.checker, text });
     }
 }
 
@@ -206,7 +200,6 @@ pub trait Checker: Fork + Send {
 pub struct Checkers {
     all: Vec<Box<dyn Checker>>,
     on_inputs: Vec<usize>,
-    known_gaps: Vec<Complaint>,
     gap: gap::Gap,
     double: double::Double,
 }
@@ -252,7 +245,7 @@ impl Checkers {
 
     fn of(all: Vec<Box<dyn Checker>>) -> Checkers {
         let on_inputs = (0..all.len()).filter(|at| all[*at].sees_inputs()).collect();
-        Checkers { all, on_inputs, known_gaps: Vec::new(), gap: gap::Gap::default(), double: double::Double::default() }
+        Checkers { all, on_inputs, gap: gap::Gap::default(), double: double::Double::default() }
     }
 
     /// Others that have seen the same.
@@ -260,7 +253,6 @@ impl Checkers {
         Checkers {
             all: self.all.iter().map(|checker| checker.fork()).collect(),
             on_inputs: self.on_inputs.clone(),
-            known_gaps: self.known_gaps.clone(),
             gap: self.gap.clone(),
             double: self.double.clone(),
         }
@@ -270,15 +262,13 @@ impl Checkers {
         if matches!(seen, Seen::Outputs { .. } | Seen::Deadline { .. }) {
             for at in &self.on_inputs {
                 let checker = &mut self.all[*at];
-                let mut blame =
-                    Blame { at: site.now, checker: checker.name(), complaints, known_gaps: &mut self.known_gaps };
+                let mut blame = Blame { at: site.now, checker: checker.name(), complaints };
                 checker.see(site, seen, &mut blame);
             }
             return;
         }
         for checker in &mut self.all {
-            let mut blame =
-                Blame { at: site.now, checker: checker.name(), complaints, known_gaps: &mut self.known_gaps };
+            let mut blame = Blame { at: site.now, checker: checker.name(), complaints };
             checker.see(site, seen, &mut blame);
         }
     }
@@ -287,22 +277,16 @@ impl Checkers {
         self.gap.pass(site, until);
         self.double.pass(site, until);
         for checker in &mut self.all {
-            let mut blame =
-                Blame { at: site.now, checker: checker.name(), complaints, known_gaps: &mut self.known_gaps };
+            let mut blame = Blame { at: site.now, checker: checker.name(), complaints };
             checker.pass(site, until, &mut blame);
         }
     }
 
     pub(crate) fn end(&mut self, site: &Site, complaints: &mut Vec<Complaint>) {
         for checker in &mut self.all {
-            let mut blame =
-                Blame { at: site.now, checker: checker.name(), complaints, known_gaps: &mut self.known_gaps };
+            let mut blame = Blame { at: site.now, checker: checker.name(), complaints };
             checker.end(site, &mut blame);
         }
-    }
-
-    pub(crate) fn known_gaps(&self) -> &[Complaint] {
-        &self.known_gaps
     }
 
     /// Whether time must be shown to the checkers in any case.

@@ -131,9 +131,11 @@ impl Nowhere {
             stays && machine.awake() && machine.switching == 0 && disk && agents && files && together
         };
         let records = || up.iter().filter_map(|node| site.machines[*node].controller.as_ref()?.record());
-        // Maintenance (R-TAKE-10) and a group that the cluster has not agreed on yet are an operator's business.
-        let is_wanted =
-            records().all(|it| it.maintenance_of(&group.id).is_none() && it.model.group(&group.id).is_some());
+        // Maintenance (R-TAKE-10), a stopped resource and a group that the cluster has not agreed on yet are an operator's business.
+        let is_wanted = records().all(|it| {
+            let is_enabled = it.overrides.enabled_members(group).len() == group.resources.len();
+            is_enabled && it.maintenance_of(&group.id).is_none() && it.model.group(&group.id).is_some()
+        });
         // Constraints and `on_fail` may ask for a resource to stay down. The checkers in `crm` judge the former.
         let may_stay_down = !site.layout.crm.is_empty()
             || (!site.layout.failing.is_empty() && records().any(|it| !it.failures.is_empty()));

@@ -69,9 +69,8 @@ impl Checker for Restart {
             Seen::Deadline { .. } if site.now >= self.next_at => self.sample(site),
             Seen::OpStarted { node, action: OpAction::Stop, spec } if site.machines[*node].kernel.runs(&spec.id) => {
                 self.sample(site);
-                let Some((group, _)) = record_of(site, *node).and_then(|it| it.model.resource(&spec.id)) else {
-                    return;
-                };
+                let record = record_of(site, *node).filter(|record| record.overrides.disabled_by(spec).is_none());
+                let Some((group, _)) = record.and_then(|it| it.model.resource(&spec.id)) else { return };
                 let is_calm = self.last_reason_at(*node, &group.id).is_none_or(|at| site.now.since(at) > AFTERMATH);
                 if is_calm && has_no_other_reason(site, *node, group) {
                     self.stopped.insert(spec.id.clone(), (*node, group.id.clone(), site.now));

@@ -21,22 +21,21 @@ fn is_ours(attribute: &AttributeView) -> bool {
 
 impl Availability {
     /// What those who were off should know: said by the coordinating node, once for each outage that is over. They may be back
-    /// by then, as whoever was frozen.
+    /// by then, as whoever was frozen. Any node reports a correction.
     pub(super) fn tell(&mut self, status: &Status) -> Vec<Request> {
-        if status.dc.as_ref() != Some(&status.local) {
-            return Vec::new();
-        }
+        let is_dc = status.dc.as_ref() == Some(&status.local);
         let mut words = Vec::new();
         for (group, served) in &mut self.groups {
             let is_over = served.outages.last().is_some_and(|last| last.to_ms.is_some());
-            if is_over && std::mem::take(&mut served.is_untold) {
+            if is_over && (served.has_correction || (is_dc && served.is_untold)) {
+                (served.has_correction, served.is_untold) = (false, false);
                 words.push((group.clone(), Some(served.newest())));
             }
         }
         if status.nodes.iter().all(|node| node.online) && words.is_empty() {
             return Vec::new();
         }
-        let gone = status.attributes.iter().filter(|it| is_ours(it) && !self.groups.contains_key(&it.name));
+        let gone = status.attributes.iter().filter(|it| is_dc && is_ours(it) && !self.groups.contains_key(&it.name));
         words.extend(gone.map(|attribute| (attribute.name.clone(), None)));
         let of = || AttributeOf::Set { set: SET.to_owned() };
         words
@@ -56,7 +55,9 @@ impl Availability {
             for outage in told.into_iter().filter(is_missed) {
                 // The other node may have been off for longer, and this one saw the group running until `from_ms`.
                 let is_too_early = outage.from_ms.saturating_add(START_TOLERANCE_MS) < from_ms;
-                learnt |= served.learn(if is_too_early { Outage { from_ms, ..outage } } else { outage });
+                let is_new = served.learn(if is_too_early { Outage { from_ms, ..outage } } else { outage });
+                served.has_correction |= is_new && is_too_early;
+                learnt |= is_new;
             }
         }
         learnt

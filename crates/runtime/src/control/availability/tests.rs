@@ -266,6 +266,34 @@ fn a_group_that_was_started_after_this_node_joined_was_down_until_then() {
     assert_eq!(served.views(BEGIN + 4 * HOUR)[0].year, 0.25);
 }
 
+/// Harm: the node that stopped first boots alone, and counts the hours in which its peer was serving as an outage.
+#[test]
+fn a_node_that_booted_alone_learns_for_how_long_its_peer_had_served() {
+    let report = |from: &mut Availability, status: &Status| {
+        let [Request::Attribute { of, name, value: Some(value), .. }] = &from.tell(status)[..] else {
+            panic!("nothing is reported")
+        };
+        let mut attribute = serde_json::to_value(of).unwrap();
+        (attribute["name"], attribute["value"]) = (name.clone().into(), value.clone().into());
+        vec![serde_json::from_value(attribute).unwrap()]
+    };
+    let (mut first, mut last) = (Availability::default(), Availability::default());
+    first.look(&at(0, "started", "web2"));
+    last.look(&at(0, "started", "web2"));
+    let (mut first, mut last) = (restarted(first, 1), restarted(last, 5));
+
+    let alone = Status { dc: Some("web2".into()), local: "web2".into(), ..at(6, "started", "web2") };
+    first.look(&at(6, "starting", "web2"));
+    first.look(&alone);
+    let mut joined = Status { attributes: report(&mut first, &alone), ..at(8, "started", "web2") };
+    joined.nodes[0].online = true;
+    last.look(&joined);
+    joined.attributes = report(&mut last, &joined);
+    first.look(&joined);
+    assert_eq!([&first, &last].map(|it| it.views(joined.wall_ms)[0].year), [0.875; 2]);
+    assert_eq!([first.tell(&joined), last.tell(&joined)], [[], []]);
+}
+
 /// Harm: two nodes show different durations, because one was frozen shortly after its last heartbeat.
 #[test]
 fn an_outage_keeps_the_start_that_the_peer_has_observed() {
@@ -299,6 +327,19 @@ fn a_group_keeps_its_history_when_its_id_changes() {
 }
 
 /// Harm: a restart of the cluster erases the history of an instance whose node comes up last.
+#[test]
+fn a_group_keeps_its_history_while_a_merge_may_bring_it_back() {
+    let mut served = Availability::default();
+    served.look(&at(1, "started", "a"));
+    let mut without = Status { groups: Vec::new(), ..at(2, "started", "a") };
+    without.internal.is_merging = true;
+    served.look(&without);
+    assert_eq!(served.groups.len(), 1);
+    without.internal.is_merging = false;
+    served.look(&without);
+    assert!(served.groups.is_empty());
+}
+
 #[test]
 fn an_instance_that_is_not_needed_keeps_its_history_and_gains_no_outage() {
     let mut served = Availability::default();

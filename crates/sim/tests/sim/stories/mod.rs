@@ -18,6 +18,7 @@ mod groups;
 mod large;
 mod lies;
 mod lone_start;
+mod merge;
 mod migration;
 mod more_nodes;
 mod mounts;

@@ -51,13 +51,6 @@ fn found_resources_are_still_stopped_out_of_order() {
     assert!(complaints.iter().any(|it| it.checker == "order"), "{complaints:?}");
 }
 
-/// When this fails, turn `Blame::known_gap` in `check/commands.rs` into a complaint.
-#[test]
-fn a_standby_is_still_lost_when_diverged_states_meet() {
-    let gaps = judge(&draw(1136, None), None).known_gaps;
-    assert!(gaps.iter().any(|gap| gap.text.starts_with("standby:")), "{gaps:?}");
-}
-
 /// An adopting node of three loses its state after the epoch was founded. It cannot rejoin while it keeps what it has found, and
 /// the cluster starts nothing while it waits for that node.
 #[test]

@@ -1,0 +1,367 @@
+//! Commands and configuration changes survive every order of stopping and booting, and a healed split (R-LEDGER-10).
+
+use crate::stories::cluster::{A, B, C, Cluster, IP, address, group, ms, script};
+use hearth_control::{Reply, Request, ResourceAction};
+use hearth_controller::Controller;
+use hearth_sim::Act;
+use hearth_sim::act::FeatureAct;
+use hearth_sim::swarm::{draw, judge};
+
+/// A command, its withdrawal, and the words by which [`in_force`] lists it.
+struct Kind {
+    give: Request,
+    withdraw: Request,
+    words: &'static str,
+}
+
+fn resource(action: ResourceAction, name: &str) -> Request {
+    Request::Resource { action, name: name.into(), wait: false }
+}
+
+fn maintenance(name: Option<&str>, on: bool) -> Request {
+    Request::Maintenance { on, name: name.map(String::from), since: String::new(), since_ms: 0 }
+}
+
+fn standby(on: bool) -> Request {
+    Request::NodeStandby { node: Some("b".into()), on, force: true, wait: false }
+}
+
+fn stop_billing() -> Kind {
+    let (give, withdraw) = (resource(ResourceAction::Stop, "billing"), resource(ResourceAction::Start, "billing"));
+    Kind { give, withdraw, words: "resource stop billing" }
+}
+
+fn kinds() -> [Kind; 5] {
+    let maintained = |name, words| Kind { give: maintenance(name, true), withdraw: maintenance(name, false), words };
+    [
+        stop_billing(),
+        Kind { give: standby(true), withdraw: standby(false), words: "node standby b" },
+        maintained(None, "maintenance on"),
+        maintained(Some("b"), "maintenance on b"),
+        maintained(Some("billing"), "maintenance on billing"),
+    ]
+}
+
+/// Returns a cluster whose variants 1 and 2 add the groups `mail` and `news`.
+fn cluster(nodes: usize) -> Cluster {
+    let with = |more: &[&str]| {
+        let scripts = ["billing"].iter().chain(more).map(|name| group(&["a"], vec![script(name)]));
+        [group(&["a"], vec![address(IP)])].into_iter().chain(scripts).collect::<Vec<_>>()
+    };
+    Cluster::laid_out(nodes, with(&[]), |layout| layout.variants.extend([with(&["mail"]), with(&["news"])])).serving()
+}
+
+fn daemon(cluster: &Cluster, node: usize) -> &Controller {
+    cluster.site.machines[node].controller.as_ref().expect("a running daemon")
+}
+
+fn in_force(cluster: &Cluster, node: usize) -> Vec<String> {
+    daemon(cluster, node).record().unwrap().commands().keys().map(|command| command.describe(true)).collect()
+}
+
+fn history(cluster: &Cluster, node: usize) -> Vec<&str> {
+    daemon(cluster, node).record().unwrap().versions.list.iter().map(|version| version.comment.as_str()).collect()
+}
+
+fn command(cluster: &mut Cluster, node: usize, request: &Request) {
+    let reply = cluster.ask(node, request.clone());
+    assert!(matches!(&reply, Reply::Done { text, .. } if !text.starts_with("Nothing")), "{request:?}: {reply:?}");
+    cluster.run(ms(300));
+}
+
+fn apply(cluster: &mut Cluster, node: usize, variant: usize) {
+    cluster.act(&Act::Feature(node, FeatureAct::Apply(variant)));
+    cluster.run(ms(1000));
+}
+
+fn shut_down(cluster: &mut Cluster, node: usize) {
+    cluster.act(&Act::Stop(node));
+    cluster.run_to(ms(5000), "the daemon exits", |cluster| cluster.halted(node));
+    cluster.power_off(node);
+    cluster.run(ms(1500));
+}
+
+fn cut_power(cluster: &mut Cluster, node: usize) {
+    cluster.power_off(node);
+    cluster.run(ms(1500));
+}
+
+fn boot(cluster: &mut Cluster, node: usize) {
+    cluster.start(node);
+    cluster.run(ms(4000));
+}
+
+/// A way in which each node of a pair comes to run without the other.
+#[derive(Clone, Copy, Debug)]
+enum Separation {
+    Shutdown,
+    PowerFailure,
+    Split,
+}
+
+/// Something that an operator does on a node while it is alone.
+type Visit<'a> = &'a dyn Fn(&mut Cluster, usize);
+
+impl Separation {
+    /// Lets `first` run alone and then the other node, and brings them together again.
+    fn play(self, cluster: &mut Cluster, first: usize, on_first: Visit<'_>, on_second: Visit<'_>) {
+        let second = 1 - first;
+        let switch_off = match self {
+            Separation::Shutdown => shut_down,
+            Separation::PowerFailure => cut_power,
+            Separation::Split => {
+                cluster.split(&[A]);
+                cluster.run(ms(2000));
+                on_first(cluster, first);
+                on_second(cluster, second);
+                cluster.heal();
+                return cluster.run(ms(6000));
+            }
+        };
+        switch_off(cluster, second);
+        on_first(cluster, first);
+        switch_off(cluster, first);
+        boot(cluster, second);
+        on_second(cluster, second);
+        boot(cluster, first);
+    }
+}
+
+/// Plays every separation with either node first. After a split a wins, and otherwise the node that boots first.
+fn for_each_separation(story: impl Fn(Separation, usize)) {
+    for separation in [Separation::Shutdown, Separation::PowerFailure, Separation::Split] {
+        [A, B].into_iter().for_each(|first| story(separation, first));
+    }
+}
+
+fn expect(cluster: &Cluster, commands: &[&str], what: impl std::fmt::Debug) {
+    for node in cluster.site.nodes() {
+        assert!(
+            daemon(cluster, node).record().unwrap().nodes.values().all(|it| it.probed),
+            "{what:?}\n{}",
+            cluster.story()
+        );
+        assert_eq!(in_force(cluster, node), commands, "{what:?}\n{}", cluster.story());
+    }
+    cluster.sound();
+}
+
+/// Harm: the node that was stopped first boots alone, and starts a service that an operator has stopped.
+#[test]
+fn a_node_that_boots_alone_obeys_the_commands_from_before_its_shutdown() {
+    for kind in kinds() {
+        let mut cluster = cluster(2);
+        apply(&mut cluster, A, 1);
+        command(&mut cluster, A, &kind.give);
+        shut_down(&mut cluster, B);
+        shut_down(&mut cluster, A);
+        let starts = |cluster: &Cluster| cluster.site.machines[B].starts.get(&"billing".into()).copied();
+        let before = starts(&cluster);
+        boot(&mut cluster, B);
+        assert_eq!((in_force(&cluster, B), history(&cluster, B)), (vec![kind.words.to_owned()], vec!["files 1"]));
+        assert_eq!(starts(&cluster), before, "{}\n{}", kind.words, cluster.story());
+        boot(&mut cluster, A);
+        expect(&cluster, &[kind.words], kind.words);
+        assert_eq!(history(&cluster, A), ["files 1"]);
+    }
+}
+
+#[test]
+fn a_command_that_only_one_side_knows_survives() {
+    for_each_separation(|separation, first| {
+        for kind in kinds() {
+            let mut cluster = cluster(2);
+            separation.play(&mut cluster, first, &|cluster, node| command(cluster, node, &kind.give), &|_, _| {});
+            expect(&cluster, &[kind.words], (separation, first));
+        }
+    });
+}
+
+#[test]
+fn a_command_that_either_side_has_withdrawn_does_not_come_back() {
+    for_each_separation(|separation, first| {
+        for (kind, is_first) in kinds().iter().flat_map(|kind| [(kind, true), (kind, false)]) {
+            let mut cluster = cluster(2);
+            command(&mut cluster, A, &kind.give);
+            let withdraw: Visit<'_> = &|cluster, node| command(cluster, node, &kind.withdraw);
+            match is_first {
+                true => separation.play(&mut cluster, first, withdraw, &|_, _| {}),
+                false => separation.play(&mut cluster, first, &|_, _| {}, withdraw),
+            }
+            expect(&cluster, &[], (separation, first, kind.words, is_first));
+        }
+    });
+}
+
+/// Harm: an operator stops a service on both sides and starts it again, and the older stop wins.
+#[test]
+fn of_two_contrary_commands_the_later_one_survives() {
+    for_each_separation(|separation, first| {
+        let Kind { give, withdraw, words } = stop_billing();
+        let once: Visit<'_> = &|cluster, node| command(cluster, node, &give);
+        let and_back: Visit<'_> = &|cluster, node| [&give, &withdraw].iter().for_each(|it| command(cluster, node, it));
+        for (earlier, later, commands) in [(once, and_back, vec![]), (and_back, once, vec![words])] {
+            let mut cluster = cluster(2);
+            separation.play(&mut cluster, first, earlier, later);
+            expect(&cluster, &commands, (separation, first));
+        }
+    });
+}
+
+/// Harm: a node boots with a wrong clock, and its operator's command loses against one that it has replaced.
+#[test]
+fn a_wrong_clock_does_not_undo_the_change_of_one_side() {
+    for_each_separation(|separation, first| {
+        let (mut cluster, kind) = (cluster(2), stop_billing());
+        cluster.act(&Act::StepClock(first, -86_400));
+        command(&mut cluster, A, &kind.give);
+        separation.play(&mut cluster, first, &|cluster, node| command(cluster, node, &kind.withdraw), &|_, _| {});
+        expect(&cluster, &[], (separation, first));
+    });
+}
+
+/// Harm: the end of the cluster's maintenance on one side also ends the maintenance that the other side has begun for a group.
+#[test]
+fn different_commands_of_both_sides_are_combined() {
+    for_each_separation(|separation, first| {
+        let mut cluster = cluster(2);
+        command(&mut cluster, A, &maintenance(None, true));
+        let end: Visit<'_> = &|cluster, node| command(cluster, node, &maintenance(None, false));
+        separation
+            .play(&mut cluster, first, end, &|cluster, node| command(cluster, node, &maintenance(Some("b"), true)));
+        expect(&cluster, &["maintenance on b"], (separation, first));
+    });
+}
+
+/// Harm: an acknowledged `hearth apply` vanishes, or its new service starts although it was stopped.
+#[test]
+fn a_version_that_only_one_side_has_applied_survives() {
+    for_each_separation(|separation, first| {
+        let mut cluster = cluster(2);
+        let add_mail: Visit<'_> = &|cluster, node| {
+            apply(cluster, node, 1);
+            command(cluster, node, &resource(ResourceAction::Stop, "mail"));
+        };
+        apply(&mut cluster, A, 2);
+        separation.play(&mut cluster, first, add_mail, &|_, _| {});
+        expect(&cluster, &["resource stop mail"], (separation, first));
+        assert_eq!(history(&cluster, A), ["files 2", "files 1"], "{separation:?}, {first}\n{}", cluster.story());
+        assert!(cluster.site.machines.iter().all(|machine| machine.variant == 1), "{}", cluster.story());
+        assert_eq!(cluster.site.machines[1 - first].starts.get(&"mail".into()), None, "{}", cluster.story());
+        assert_eq!(cluster.servers("news"), [0; 0]);
+    });
+}
+
+#[test]
+fn a_reload_that_only_one_side_has_made_survives() {
+    for_each_separation(|separation, first| {
+        let mut cluster = cluster(2);
+        let reload: Visit<'_> = &|cluster, node| {
+            cluster.act(&Act::Reload(node, 1));
+            cluster.run(ms(500));
+        };
+        separation.play(&mut cluster, first, reload, &|_, _| {});
+        assert_eq!(cluster.servers("mail").len(), 1, "{separation:?}, {first}\n{}", cluster.story());
+    });
+}
+
+#[test]
+fn a_change_of_resources_crm_that_only_one_side_has_made_reaches_both_files() {
+    let before = "primitive web ocf:heartbeat:Dummy\n";
+    let after = format!("{before}primitive mail ocf:heartbeat:Dummy\n");
+    for_each_separation(|separation, first| {
+        let mut cluster = Cluster::laid_out(2, Vec::new(), |layout| _ = [before, &after].map(|it| layout.add_crm(it)));
+        cluster.start_all();
+        cluster.run(ms(3000));
+        let load = Request::Rewrite { before: hearth_config::crm_digest(before), text: after.clone(), previous: None };
+        separation.play(&mut cluster, first, &|cluster, node| command(cluster, node, &load), &|_, _| {});
+        assert_eq!(cluster.servers("mail").len(), 1, "{separation:?}, {first}\n{}", cluster.story());
+        assert!(cluster.site.machines.iter().all(|machine| machine.variant == 1), "{}", cluster.story());
+    });
+}
+
+#[test]
+fn of_two_versions_one_is_set_aside_and_the_status_says_so() {
+    for_each_separation(|separation, first| {
+        let mut cluster = cluster(2);
+        separation.play(&mut cluster, first, &|it, node| apply(it, node, 1), &|it, node| apply(it, node, 2));
+        let kept = cluster.site.machines[A].variant;
+        let (in_force, set_aside) =
+            (format!("files {kept}"), format!("not in force after a conflict: files {}", 3 - kept));
+        let is_noted = |cluster: &Cluster, node| cluster.status(node).notes.iter().any(|it| it.contains("rollback 2"));
+        for node in [A, B] {
+            assert_eq!(
+                history(&cluster, node),
+                [&in_force, &set_aside, "version 1 stays in force"],
+                "{}",
+                cluster.story()
+            );
+            assert!(cluster.site.machines[node].variant == kept && is_noted(&cluster, node), "{}", cluster.story());
+        }
+        assert_eq!(["mail", "news"].map(|it| cluster.servers(it).len()), [2 - kept, kept - 1]);
+        assert!(cluster.has_event(A, "change-set-aside") != cluster.has_event(B, "change-set-aside"));
+        apply(&mut cluster, A, 3 - kept);
+        assert!(!is_noted(&cluster, A));
+        cluster.sound();
+    });
+}
+
+/// Harm: a power failure during the merge loses the command, or repeats it after its withdrawal.
+#[test]
+fn a_merge_can_be_interrupted_at_any_moment() {
+    for delay in 0..40 {
+        let (mut cluster, kind) = (cluster(2), stop_billing());
+        cut_power(&mut cluster, A);
+        command(&mut cluster, B, &kind.give);
+        cut_power(&mut cluster, B);
+        boot(&mut cluster, A);
+        cluster.start(B);
+        cluster
+            .run_to(ms(5000), "b is admitted", |cluster| daemon(cluster, A).record().unwrap().is_admitted(&"b".into()));
+        cluster.run(ms(delay));
+        cut_power(&mut cluster, B);
+        let is_merged = !in_force(&cluster, A).is_empty();
+        if is_merged {
+            command(&mut cluster, A, &kind.withdraw);
+        }
+        boot(&mut cluster, B);
+        expect(&cluster, &[kind.words][usize::from(is_merged)..], delay);
+    }
+}
+
+/// Harm: a reinstalled node boots first, and its empty state erases the commands and the history.
+#[test]
+fn a_node_without_a_state_learns_the_commands_and_the_history() {
+    let (mut cluster, kind) = (cluster(2), stop_billing());
+    apply(&mut cluster, A, 1);
+    command(&mut cluster, A, &kind.give);
+    [A, B].into_iter().for_each(|node| cut_power(&mut cluster, node));
+    cluster.lose_state(A);
+    [A, B].into_iter().for_each(|node| boot(&mut cluster, node));
+    expect(&cluster, &[kind.words], "reinstalled");
+    assert_eq!((history(&cluster, A), cluster.servers("billing")), (vec!["files 1"], vec![]));
+}
+
+#[test]
+fn three_nodes_keep_commands_and_withdrawals_in_every_boot_order() {
+    let orders = [[A, B, C], [A, C, B], [B, A, C], [B, C, A], [C, A, B], [C, B, A]];
+    for (order, switch_off) in orders.into_iter().flat_map(|it| [(it, shut_down as fn(&mut _, _)), (it, cut_power)]) {
+        let (mut cluster, kind) = (cluster(3), stop_billing());
+        command(&mut cluster, A, &kind.give);
+        switch_off(&mut cluster, C);
+        command(&mut cluster, A, &kind.withdraw);
+        command(&mut cluster, A, &standby(true));
+        apply(&mut cluster, A, 1);
+        [B, A].into_iter().for_each(|node| switch_off(&mut cluster, node));
+        order.into_iter().for_each(|node| boot(&mut cluster, node));
+        expect(&cluster, &["node standby b"], order);
+        assert_eq!((history(&cluster, C), cluster.servers("mail").len()), (vec!["files 1"], 1), "{}", cluster.story());
+    }
+}
+
+/// Harm: a node in standby starts resources after it has lost a split.
+#[test]
+fn a_standby_survives_the_faults_of_a_seed_that_once_lost_it() {
+    let verdict = judge(&draw(1136, None), None);
+    assert!(verdict.complaints.is_empty(), "{:?}\n{}", verdict.complaints, verdict.story);
+}
