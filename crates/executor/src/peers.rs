@@ -5,7 +5,7 @@
 //! an edge. No wait applies to a node that does not respond.
 
 use alloc::format;
-use hearth_cib::{OVERRIDES_FROM, Outlook, Record, ReportKind};
+use hearth_cib::{OVERRIDES_FROM, Outlook, Record, ReportKind, ResourceState};
 use hearth_model::graph::{Action, Edge, Management, Vertex};
 use hearth_types::{NodeName, ResourceId};
 
@@ -19,8 +19,12 @@ impl Executor {
     pub(crate) fn peer_blocker(&self, it: &Local, action: Action, survey: &Survey) -> Option<Wait> {
         let can_wait = |record: &&Record| record.wire_version >= OVERRIDES_FROM && self.kept && !self.stop_everything;
         let record = self.record.as_ref().filter(can_wait)?;
-        if let Some(wait) = (action == Action::Stop).then(|| self.pending_demotion(record, it)).flatten() {
-            return Some(wait);
+        let for_role = match action {
+            Action::Start => self.unreported_instance(it),
+            Action::Stop => self.pending_demotion(record, it),
+        };
+        if for_role.is_some() {
+            return for_role;
         }
         self.edges_before(it, action).iter().filter(|edge| edge.awaits_peers).find_map(|edge| {
             let (id, node) = self.expected_elsewhere(record, &edge.other, edge.action)?;
@@ -31,6 +35,15 @@ impl Executor {
             let verb = if edge.action == Action::Start { "start" } else { "stop" };
             Some(Wait::Remote { reason: format!("it is waiting for {id} to {verb} on {node}"), is_lasting: false })
         })
+    }
+
+    /// Returns the wait of a promotion for the report that its instance has started. The DC may have withdrawn the role while the
+    /// instance had no score, and that decision precedes the report in the log.
+    fn unreported_instance(&self, role: &Local) -> Option<Wait> {
+        let has_peers = self.peers.as_ref().is_none_or(|peers| !peers.is_empty());
+        let id = &self.copy_of_role(role).filter(|it| has_peers && !it.withholds_start)?.spec.id;
+        let is_pending = self.outbox.newest(id).is_some() || self.agreed_state(id) == Some(ResourceState::Stale);
+        is_pending.then(|| Wait::Remote { reason: format!("it is announcing the start of {id}"), is_lasting: false })
     }
 
     /// Returns the demotion on another node that a running replica must wait for. Otherwise the primary would acknowledge writes

@@ -151,7 +151,10 @@ impl Executor {
         let is_changed = self.applies_changes() && it.needs_restart();
         // A group that is stopped for its check keeps its assignment until the DC decides otherwise.
         let is_banned = self.kept && self.is_banned_by_check(it) && self.wanted(id);
+        let is_given_up = management == Management::Managed && !self.wanted(id);
         let it = self.resources.get_mut(id)?;
+        // A start under a later assignment is no restart, and interrupts no dependent.
+        it.left_off &= !is_given_up;
         // Nothing depends on an address so much that it must not be put back under it.
         let has_failed = matches!(it.state, State::Dirty(_)) && !it.is_address();
         // It may have become well again by itself: the old parameters are back in the record.

@@ -74,23 +74,22 @@ impl<'a> Preview<'a> {
         self
     }
 
-    /// Moves every group to its destination.
+    /// Moves every group to the node on which it comes to rest.
+    ///
+    /// The planner's placement is final for the promotion scores that it knows, but only running instances have one. Each clone in
+    /// a chain of promotions therefore takes another round. The rounds end when a placement repeats.
     #[must_use]
     pub fn settled(mut self) -> Preview<'a> {
-        // Only running instances have promotion scores, so the roles follow in a second round, and their dependents in a third.
-        for _ in 0..3 {
-            let all = destinations(&self.record, &self.view, |_, _| false);
-            if !self.go_to(&all) {
-                break;
-            }
+        let mut seen = Vec::new();
+        while !seen.contains(&self.record.may_be_active) {
+            seen.push(self.record.may_be_active.clone());
+            self.go_to(&destinations(&self.record, &self.view, |_, _| false));
         }
         self
     }
 
-    /// Returns true if anything has changed.
-    fn go_to(&mut self, destinations: &[Destination]) -> bool {
+    fn go_to(&mut self, destinations: &[Destination]) {
         let (record, model) = (&mut self.record, self.config.resources.groups.iter());
-        let before = record.may_be_active.clone();
         (record.assignments, record.limits) = Default::default();
         (record.may_be_active, record.states) = Default::default();
 
@@ -107,7 +106,6 @@ impl<'a> Preview<'a> {
                 record.states.insert(key, ResourceState::Started);
             }
         }
-        record.may_be_active != before
     }
 
     /// Returns the node on which a group is running.

@@ -9,12 +9,14 @@ mod tiers;
 mod transition;
 
 use crate::eligible::{Demotion, Tier};
+use crate::management::management;
 use crate::score::Place;
 use crate::{Alive, Cause};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use hearth_cib::{OVERRIDES_FROM, Record, ResourceState};
+use hearth_model::graph::Management;
 use hearth_model::{Score, Unit};
 use hearth_types::{GroupId, GroupSpec, NodeName, OnFail, ResourceSpec};
 
@@ -40,6 +42,8 @@ pub(crate) struct Target {
     pub(crate) members: usize,
     /// The number of those that are running there, with all their mandatory predecessors.
     pub(crate) up: usize,
+    /// It is unmanaged or in maintenance, so it keeps running without its predecessors.
+    pub(crate) is_unmanaged: bool,
     /// It may be moved while it runs.
     pub(crate) migrates: bool,
     /// It runs, and goes where it should without a stop (R-TAKE-11).
@@ -62,6 +66,8 @@ impl Target {
     /// Updates how much of the group is running on its node, and whether it can migrate there.
     fn observe(&mut self, record: &Record, view: &Alive, id: &GroupId) {
         let assigned = record.assignments.get(id).map(|assignment| &assignment.node);
+        self.is_unmanaged =
+            record.model.group(id).is_some_and(|it| management(record, view, it) != Management::Managed);
         let here = record.model.group(id).zip(assigned).filter(|_| assigned == self.node.as_ref());
         // An unmanaged group keeps its target when its node shuts down, but it stops all the same.
         self.up = here.filter(|(_, node)| !view.leaving.contains(*node)).map_or(0, |(group, node)| {
@@ -177,7 +183,7 @@ pub(crate) fn see_again(
 /// `running` returns the argument of that name for [`missing`].
 pub(crate) fn take_down(targets: &mut Targets, mut open: Vec<GroupId>, running: impl Fn(&GroupId) -> usize) {
     while let Some(id) = open.pop() {
-        let Some(target) = targets.get(&id) else { continue };
+        let Some(target) = targets.get(&id).filter(|target| !target.is_unmanaged) else { continue };
         let lacking = missing(target, targets, running(&id)).map(|missing| missing.from);
         let Some(from) = lacking.filter(|from| *from < target.up || target.is_live) else { continue };
         open.extend(target.behind.iter().cloned());

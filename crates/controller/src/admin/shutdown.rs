@@ -13,6 +13,7 @@ use crate::{Output, Severity};
 use hearth_cib::{MemberState, Record};
 use hearth_control::Reply;
 use hearth_membership::PeerView;
+use hearth_model::graph::Action;
 use hearth_types::{NodeName, Timestamp};
 use std::time::Duration;
 
@@ -39,6 +40,13 @@ fn is_given_something(cluster: &Cluster) -> bool {
     let wants =
         |record: &Record| record.model.resources().any(|(_, it)| record.wants(&it.id, cluster.local()).is_some());
     cluster.ledger().record().is_some_and(wants)
+}
+
+/// Returns true if this node has yet to complete a stop that the DC has ordered.
+fn has_planned_stop(cluster: &Cluster) -> bool {
+    let local = cluster.local();
+    let is_stopping = |record: &Record| record.active_on(local).any(|id| record.expects(Action::Stop, id, local));
+    cluster.ledger().record().is_some_and(is_stopping)
 }
 
 /// Whether this node leaves without a word of the record: it takes no part, and has not been let in for so long. [The DC may
@@ -86,7 +94,8 @@ pub(crate) fn ask_to_leave(
     let has_successor = can_agree && cluster.members().peers().any(stays);
     let is_given_something = is_given_something(cluster);
     // Orders across nodes also hold when all nodes are stopping.
-    let follows_plan = has_successor || (can_agree && is_given_something && !cluster.rules().is_empty());
+    let follows_plan = has_successor
+        || (can_agree && !cluster.rules().is_empty() && (is_given_something || has_planned_stop(cluster)));
     let repeat = if is_given_something { REPEAT_SOON } else { REPEAT };
     // While all nodes are stopping, a new DC must still learn of this one, or it renews the assignments without end.
     let dc_must_know = is_given_something && cluster.is_many() && cluster.has_quorum() && !cluster.ledger().is_dc();

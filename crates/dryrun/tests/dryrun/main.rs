@@ -9,4 +9,5 @@ mod options;
 mod outline;
 mod pacemaker;
 mod placement;
+mod promotions;
 mod rules;

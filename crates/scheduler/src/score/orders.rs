@@ -1,7 +1,9 @@
 //! What does not run after all, because something that must run first does not.
 
-use crate::score::cluster::{Edge, Kind};
-use crate::score::place::{Because, Placing, Running};
+use crate::score::arithmetic::INFINITY;
+use crate::score::cluster::{Cluster, Edge, Kind};
+use crate::score::place::{Because, Facts, Placing, Running};
+use alloc::collections::BTreeSet;
 use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -32,10 +34,52 @@ struct Orders<'a, 'b> {
     is_queued: Vec<bool>,
     /// By unit: it should be promoted, but a constraint prevents that.
     is_demoted: Vec<bool>,
+    stranded: BTreeSet<Stranded>,
 }
 
-/// Takes away what may not run, and says where the rest does, and why something does not.
-pub(crate) fn settle(placing: &mut Placing<'_>) -> (Vec<Running>, Vec<Option<Down>>) {
+/// A placement after the orders have been applied.
+pub(crate) struct Outcome<'a> {
+    pub(crate) placing: Placing<'a>,
+    /// By primitive: where it runs.
+    pub(crate) running: Vec<Running>,
+    /// By primitive: why it does not run.
+    pub(crate) down: Vec<Option<Down>>,
+}
+
+/// An instance of an interleaved clone that lacks a predecessor on its node.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Stranded {
+    unit: usize,
+    node: usize,
+    predecessor: usize,
+}
+
+/// Places everything and applies the orders. If an instance lacks a predecessor on its node, and that matters to the placement,
+/// the node is closed for its clone and everything is placed again.
+pub(crate) fn place<'a>(cluster: &'a Cluster<'a>, facts: &'a Facts, is_told: bool) -> Outcome<'a> {
+    let matters = |it: &Stranded| {
+        let piece = &cluster.pieces[it.unit];
+        let has_spare_node = piece.copies < facts.up.iter().filter(|up| **up).count();
+        has_spare_node || cluster.items[piece.item].ties.leads.iter().any(|at| cluster.edges[*at].weight >= INFINITY)
+    };
+    let mut closed: BTreeSet<Stranded> = BTreeSet::new();
+    loop {
+        let mut placing = Placing::new(cluster, facts, is_told);
+        for it in &closed {
+            placing.close(cluster.pieces[it.unit].item, it.node, Because::Beside(it.predecessor));
+        }
+        placing.run();
+        let (running, down, stranded) = apply(&mut placing);
+        let count = closed.len();
+        closed.extend(stranded.into_iter().filter(matters));
+        if closed.len() == count {
+            return Outcome { placing, running, down };
+        }
+    }
+}
+
+/// Removes what may not run. Returns where the rest runs, why something does not, and the instances without a local predecessor.
+fn apply(placing: &mut Placing<'_>) -> (Vec<Running>, Vec<Option<Down>>, BTreeSet<Stranded>) {
     let cluster = placing.cluster;
     let running = placing.running();
     let mut down: Vec<Option<Down>> = cluster.stopped.iter().map(|stopped| stopped.then_some(Down::Stopped)).collect();
@@ -58,16 +102,17 @@ pub(crate) fn settle(placing: &mut Placing<'_>) -> (Vec<Running>, Vec<Option<Dow
     }
     let changed = (0..cluster.pieces.len()).rev().collect();
     let (is_queued, is_demoted) = (vec![true; cluster.pieces.len()], vec![false; cluster.pieces.len()]);
-    let mut orders = Orders { placing, running, down, first, changed, is_queued, is_demoted };
+    let mut orders =
+        Orders { placing, running, down, first, changed, is_queued, is_demoted, stranded: BTreeSet::new() };
     while let Some(unit) = orders.changed.pop() {
         orders.is_queued[unit] = false;
         orders.spread(unit);
     }
-    let Orders { mut running, down, .. } = orders;
+    let Orders { mut running, down, stranded, .. } = orders;
     for (member, _) in down.iter().enumerate().filter(|(_, down)| down.is_some()) {
         running[member].clear();
     }
-    (running, down)
+    (running, down, stranded)
 }
 
 impl Orders<'_, '_> {
@@ -108,7 +153,8 @@ impl Orders<'_, '_> {
 
     fn take_down(&mut self, unit: usize, members: Range<usize>, why: Down) {
         for member in members {
-            if self.down[member].is_none() {
+            // An unmanaged resource keeps running without its predecessor, and so do its dependents.
+            if self.down[member].is_none() && !self.placing.cluster.unmanaged[member] {
                 self.down[member] = Some(why);
                 self.queue(unit);
             }
@@ -122,31 +168,34 @@ impl Orders<'_, '_> {
         last.iter().filter(|(_, is_promoted)| *is_promoted || !promoted).map(|(node, _)| *node).collect()
     }
 
-    /// An interleaved clone that needs another one runs only where that one does.
+    /// Keeps the instances of an interleaved clone only beside their predecessors. With `symmetrical=false`, a running one stays.
     fn keep_beside(&mut self, needs: &OrderedPair) {
         let pieces = &self.placing.cluster.pieces;
         let (first, then) = (&pieces[needs.first.unit], &pieces[needs.then.unit]);
-        let is_beside = first.is_clone && then.is_clone && then.interleave && needs.and_back;
+        let is_beside = first.is_clone && then.is_clone && then.interleave;
         if !is_beside || first.min_instances > 0 || !then.managed || needs.choice.is_some() {
             return;
         }
         let there = self.nodes(needs.first.unit, needs.first.promoted);
         // Who waits with its promotion alone may run beside any copy.
         let copies = self.nodes(needs.first.unit, needs.first.promoted && !needs.then.promoted);
-        let (mut lost, mut changed) = (Vec::new(), false);
+        let (mut lost, mut changed) = (BTreeSet::new(), false);
         for member in then.members.clone() {
+            let exempt = if needs.and_back { &[] } else { &self.placing.facts.now[member][..] };
             self.running[member].retain_mut(|(node, promoted)| {
-                changed |= *promoted && !there.contains(node);
-                *promoted &= there.contains(node);
-                lost.extend((!copies.contains(node)).then_some(*node));
-                copies.contains(node)
+                let is_demoted = *promoted && !there.contains(node) && !exempt.contains(&(*node, true));
+                (changed, *promoted) = (changed || is_demoted, *promoted && !is_demoted);
+                let stays = copies.contains(node) || exempt.iter().any(|(at, _)| at == node);
+                lost.extend((!stays).then_some(*node));
+                stays
             });
         }
         changed |= !lost.is_empty();
-        let because = Because::Beside(needs.first.unit);
-        lost.dedup();
-        lost.into_iter()
-            .for_each(|node| self.placing.note(needs.then.unit, node, -crate::score::arithmetic::INFINITY, because));
+        let (unit, predecessor) = (needs.then.unit, needs.first.unit);
+        for node in lost {
+            self.placing.note(unit, node, -INFINITY, Because::Beside(predecessor));
+            self.stranded.insert(Stranded { unit, node, predecessor });
+        }
         if changed {
             self.queue(needs.then.unit);
         }
@@ -193,7 +242,7 @@ impl Orders<'_, '_> {
     fn block_followers(&mut self, unit: usize, applies: fn(&Edge) -> bool) {
         let cluster = self.placing.cluster;
         let edges = cluster.items[cluster.pieces[unit].item].ties.leads.iter().map(|at| &cluster.edges[*at]);
-        for edge in edges.filter(|edge| edge.weight >= crate::score::arithmetic::INFINITY && applies(edge)) {
+        for edge in edges.filter(|edge| edge.weight >= INFINITY && applies(edge)) {
             let follower = &cluster.items[edge.follower];
             match edge.follower_role {
                 Some(Role::Promoted) => self.demote(follower.unit),
@@ -204,8 +253,8 @@ impl Orders<'_, '_> {
 
     /// Cancels the promotion of every instance of a unit.
     fn demote(&mut self, unit: usize) {
-        let mut changed = false;
-        for member in self.placing.cluster.pieces[unit].members.clone() {
+        let (piece, mut changed) = (&self.placing.cluster.pieces[unit], false);
+        for member in piece.members.clone().filter(|_| piece.managed) {
             self.running[member].iter_mut().for_each(|(_, promoted)| changed |= core::mem::take(promoted));
         }
         if changed {

@@ -408,7 +408,7 @@ impl<'a> Placing<'a> {
 /// What speaks for the node where a primitive runs: nothing if that is none, or several.
 fn stick(cluster: &Cluster<'_>, facts: &Facts, member: usize, row: &mut [i32]) {
     let sticky = cluster.traits[member].sticky;
-    if let ([(node, _)], true) = (&facts.now[member][..], sticky > 0 && !cluster.unmanaged[member]) {
+    if let ([(node, _)], true) = (&facts.now[member][..], sticky > 0) {
         row[*node] = add(row[*node], sticky);
     }
 }

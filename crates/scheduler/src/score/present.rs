@@ -3,7 +3,7 @@
 use crate::score::cluster::Cluster;
 use crate::score::converge::{Arrangement, Position, converge};
 use crate::score::orders;
-use crate::score::place::{Facts, Placing, Running};
+use crate::score::place::{Facts, Running};
 use crate::score::why::{self, Why};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -96,7 +96,14 @@ impl<'a> Present<'a> {
         self.cluster.stopped[self.cluster.pieces[unit].members.clone()].fill(false);
     }
 
-    /// Closes a node for a unit because other nodes are in a better tier.
+    /// Treats a unit as if it had `is-managed=false`.
+    pub fn unmanage(&mut self, unit: usize) {
+        let piece = &mut self.cluster.pieces[unit];
+        piece.managed = false;
+        self.cluster.unmanaged[piece.members.clone()].fill(true);
+    }
+
+    /// Closes a node for a unit because the caller prefers other nodes, such as those in a better tier.
     pub fn demote(&mut self, unit: usize, node: usize) {
         self.facts.demoted.insert((unit, node));
     }
@@ -148,9 +155,7 @@ impl<'a> Present<'a> {
 
     /// Applies the rules once, and returns where they put every unit, in the order of the model. See [`converge`].
     pub fn place(&self) -> Vec<Place> {
-        let mut placing = Placing::new(&self.cluster, &self.facts, false);
-        placing.run();
-        let (running, _) = orders::settle(&mut placing);
+        let orders::Outcome { placing, running, .. } = orders::place(&self.cluster, &self.facts, false);
         let mut places = Vec::new();
         for (unit, piece) in self.cluster.pieces.iter().enumerate() {
             let members = &running[piece.members.clone()];

@@ -2,7 +2,7 @@
 
 use crate::score::cluster::Cluster;
 use crate::score::orders::{self, Down};
-use crate::score::place::{Because, Facts, Placing};
+use crate::score::place::{Because, Facts};
 use alloc::string::String;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -104,9 +104,7 @@ pub struct Why {
 
 /// A placement with everything that it comes from, for each unit of the model.
 pub(crate) fn told(cluster: &Cluster<'_>, facts: &Facts) -> Vec<Why> {
-    let mut placing = Placing::new(cluster, facts, true);
-    placing.run();
-    let (_, down) = orders::settle(&mut placing);
+    let orders::Outcome { mut placing, down, .. } = orders::place(cluster, facts, true);
     let story = placing.story.take().unwrap_or_default();
     let (mut all, health) = (Vec::new(), cluster.node_health());
     for (unit, (piece, told)) in cluster.pieces.iter().zip(story).enumerate() {

@@ -2,15 +2,15 @@
 
 use super::Planner;
 use crate::Cause;
-use crate::management::management;
 use crate::targets::{Target, has_limits, missing, missing_except};
 use crate::verdict::General;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec;
+use alloc::vec::Vec;
 use hearth_cib::Entry;
-use hearth_model::graph::Management;
+use hearth_model::graph::Vertex;
 use hearth_types::{GroupId, GroupSpec, NodeName, ResourceSpec};
 
 /// How much of a group should be running now.
@@ -64,7 +64,7 @@ impl Planner<'_> {
         let Some(node) = node_of(&group.id) else { return false };
         let is_beside = |id: &GroupId, needs: usize| {
             let is_ready =
-                |spec| self.included(spec) >= needs && management(&self.record, self.view, spec) == Management::Managed;
+                |spec| self.included(spec) >= needs && self.is_managed(spec) && !self.is_down_everywhere(spec, node);
             node_of(id) == Some(node) && self.record.model.group(id).is_some_and(is_ready)
         };
 
@@ -87,6 +87,19 @@ impl Planner<'_> {
             open.extend(target.ahead.iter().filter(|earlier| seen.insert(*earlier)));
         }
         self.included(group) > 0
+    }
+
+    /// Returns true if a clone has instances on other nodes than `node`, and none of its instances is running. The restart of each
+    /// one then waits until the planner has stopped the dependents on the other nodes.
+    fn is_down_everywhere(&self, instance: &GroupSpec, node: &NodeName) -> bool {
+        let is_awaited =
+            |it: &&ResourceSpec| self.view.model.graph.edges(it).is_some_and(|it| !it.remote_dependents.is_empty());
+        instance.resources.iter().filter(is_awaited).any(|member| {
+            let vertex = Vertex::of(member);
+            let ids = self.record.model.instances(&vertex).map(|(group, position)| &group.resources[position].id);
+            let active: Vec<_> = ids.flat_map(|id| self.record.active_nodes(id).map(move |at| (id, at))).collect();
+            active.iter().any(|(_, at)| *at != node) && !active.iter().any(|(id, at)| self.record.is_started(id, at))
+        })
     }
 
     fn disabled_reason(&self, member: &ResourceSpec) -> Option<String> {

@@ -70,6 +70,8 @@ impl Planner<'_> {
     /// Returns why the members of a group from position `kept` on may not stop yet.
     pub(super) fn delayed_stop(&self, group: &GroupSpec, kept: usize) -> Option<String> {
         let members = group.resources.iter().take(self.included(group)).skip(kept);
+        // A member that has stopped already, for example after a failed start, has no stop to delay.
+        let members = members.filter(|member| self.record.active_nodes(&member.id).next().is_some());
         members.flat_map(|member| edges_before(&self.view.model.graph, member, Action::Stop)).find_map(|edge| {
             if edge.strength == Strength::Exclusive {
                 return self.overlap(group, edge);

@@ -20,8 +20,18 @@ pub(crate) struct Groups<'a> {
     pub(super) model: &'a Model,
     /// Where each unit counts as running: on its assigned nodes, unless a later state is being examined.
     pub(super) positions: Vec<Position>,
-    /// The clones whose instances are placed without their promotion scores.
+    pub(super) premises: Premises,
+}
+
+/// Departures from the cluster state for one placement. Units are named by their indices in the model.
+#[derive(Clone, Default)]
+pub(super) struct Premises {
+    /// The clones whose instances have lost their promotion scores.
+    pub(super) unscored: Vec<usize>,
+    /// The clones whose promotion scores choose only the roles.
     pub(super) roles_only: Vec<usize>,
+    /// The units that may use only these nodes.
+    pub(super) pinned: Vec<(usize, Vec<usize>)>,
 }
 
 /// Units that are placed under other conditions than the rest, by their indices in the model.
@@ -40,7 +50,7 @@ impl<'a> Groups<'a> {
             view,
             model: view.model.rules.scored_model(),
             positions: Vec::new(),
-            roles_only: Vec::new(),
+            premises: Premises::default(),
         };
         Groups { positions: groups.model.units.iter().map(|unit| groups.position_of(unit)).collect(), ..groups }
     }
@@ -110,8 +120,12 @@ impl<'a> Groups<'a> {
         let names: Vec<_> = record.node_order.iter().map(ToString::to_string).collect();
         let mut present = Present::new(self.model, names);
         present.set_positions(&self.positions);
-        present.restrict_promotion_scores(&self.roles_only);
-        let units = self.model.units.iter().zip(&self.positions);
+        present.restrict_promotion_scores(&self.premises.roles_only);
+        for (unit, nodes) in &self.premises.pinned {
+            (0..record.node_order.len()).filter(|at| !nodes.contains(at)).for_each(|at| present.demote(*unit, at));
+        }
+        let units = self.model.units.iter().zip(&self.positions).enumerate();
+        let units = units.filter(|(index, _)| !self.premises.unscored.contains(index)).map(|(_, it)| it);
         for (unit, position) in units.filter(|(unit, _)| unit.clone.is_some() && !self.is_numbered(unit)) {
             let nodes = position.nodes.iter().map(|at| (*at, &record.node_order[*at]));
             for (at, node) in nodes.filter(|(_, node)| self.runs_or_will(&self.on(unit, node), node)) {
@@ -142,6 +156,9 @@ impl<'a> Groups<'a> {
         for (index, unit) in self.model.units.iter().enumerate() {
             if self.all(unit, false).iter().all(is_held) {
                 present.suspend_target_role(index);
+                if !self.positions[index].nodes.is_empty() {
+                    present.unmanage(index);
+                }
             }
         }
         self.open_nodes(&mut present);

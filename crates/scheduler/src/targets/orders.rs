@@ -84,12 +84,10 @@ impl Groups<'_> {
         if has_limits(self.record) { member } else { 0 }
     }
 
-    /// Returns true if a group has had its node for longer than an instance on that node has been assigned.
-    fn is_assigned_before(&self, group: &GroupId, instance: &GroupId) -> bool {
-        let assignments = &self.record.assignments;
-        let is_there = |node: &NodeName| Instance::split(instance.as_str()).1 == Instance::OnNode(node.as_str());
-        let own = assignments.get(group).filter(|own| is_there(&own.node));
-        own.is_some_and(|own| assignments.get(instance).is_none_or(|other| own.id < other.id))
+    /// Returns true if a group has had `node` for longer than an instance or a promoted role that should be there too.
+    fn is_assigned_before(&self, group: &GroupId, instance: &GroupId, node: &NodeName) -> bool {
+        let on_node = |id: &GroupId| self.record.assignments.get(id).filter(|assignment| assignment.node == *node);
+        on_node(group).is_some_and(|own| on_node(instance).is_none_or(|other| own.id < other.id))
     }
 
     /// Returns the instances that a start waits for because of `clone-min`, preferring those that are running already. If too few
@@ -146,8 +144,8 @@ impl Groups<'_> {
             let local = firsts.iter().find(beside).or_else(required);
             let awaited = local.map_or(&firsts[..], core::slice::from_ref);
             // A dependent that was there before that instance is served by the others, and is not stopped while it starts.
-            let came_first =
-                local.filter(beside).is_some_and(|it| firsts.len() > 1 && self.is_assigned_before(&then, it));
+            let shared = local.filter(|it| firsts.len() > 1 && beside(it)).zip(node.as_ref());
+            let came_first = shared.is_some_and(|(it, node)| self.is_assigned_before(&then, it, node));
             let serving = if came_first { &firsts[..] } else { awaited };
             let any: Vec<_> =
                 serving.iter().map(|first| (first.clone(), self.needed_members(first, before.first.member))).collect();

@@ -141,7 +141,7 @@ impl Placing<'_> {
         if let Some((member, node)) = home {
             let sticky = self.cluster.traits[member].sticky;
             let row = &mut self.rows[(self.states.len() - 1) * self.width..];
-            if sticky > 0 && !self.cluster.unmanaged[member] {
+            if sticky > 0 {
                 row[node] = add(row[node], sticky);
             }
         }

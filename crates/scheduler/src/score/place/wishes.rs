@@ -3,6 +3,7 @@
 use super::{Because, Next, Placing, Seat};
 use crate::score::arithmetic::{INFINITY, add, part};
 use crate::score::cluster::{Edge, Kind};
+use alloc::borrow::Cow;
 use alloc::vec;
 use alloc::vec::Vec;
 use hearth_model::Role;
@@ -146,7 +147,7 @@ impl Placing<'_> {
                         open.push(Open::Enter(found.parts.start, factor, yields, via));
                         continue;
                     }
-                    let is_left = sum(row, self.row(item), factor, manner.only_gains, &mut heard);
+                    let is_left = sum(row, &self.preferences(item, factor), factor, manner.only_gains, &mut heard);
                     if is_left || !yields {
                         if let (Some(constraint), Some(_)) = (via, &self.story) {
                             let before = row.to_vec();
@@ -175,6 +176,17 @@ impl Placing<'_> {
         }
     }
 
+    /// Returns the scores that an item passes on. Through a mandatory colocation, an unmanaged primitive insists on its node,
+    /// because it cannot follow.
+    fn preferences(&self, item: usize, factor: f32) -> Cow<'_, [i32]> {
+        let (found, mut row) = (self.item(item), Cow::Borrowed(self.row(item)));
+        let is_fixed = found.kind == Kind::Primitive && self.cluster.unmanaged[found.members.start];
+        if let Some(node) = (is_fixed && factor.abs() >= 1.0).then(|| self.now(item)).flatten() {
+            row.to_mut()[node] = INFINITY;
+        }
+        row
+    }
+
     /// Those who are heard behind an item.
     fn queue(&self, item: usize, factor: f32, manner: Manner, via: Option<usize>, open: &mut Vec<Open>) {
         let ties = self.ties(item);
@@ -187,7 +199,7 @@ impl Placing<'_> {
     }
 
     /// A unit cannot run there.
-    pub(super) fn close(&mut self, item: usize, node: usize, because: Because) {
+    pub(crate) fn close(&mut self, item: usize, node: usize, because: Because) {
         self.row_mut(item)[node] = -INFINITY;
         let unit = self.item(item).unit;
         self.note(unit, node, -INFINITY, because);

@@ -187,8 +187,8 @@ fn one_event_moves_each_group_at_most_once() {
 /// The planner cannot foresee promotion scores, so each score that appears may move a group again.
 #[test]
 fn promotable_clones_come_to_rest() {
-    // In the first four, the rules let the score of an instance drive it from its node.
-    let seeds = [1762, 1916, 2066, 2181].into_iter().chain(seeds(0..150));
+    // In the first four, the rules let the score of an instance drive it from its node. In the others, it moves a predecessor.
+    let seeds = [1762, 1916, 2066, 2181, 6401, 6637].into_iter().chain(seeds(0..150));
     assert_all(seeds.filter_map(|seed| play(seed, &["primitive", "group", "clone", "ms", "ms"], 4).err()));
 }
 

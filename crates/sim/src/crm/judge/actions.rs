@@ -115,14 +115,16 @@ impl Judge {
 
     /// Objects if the daemon stops an instance and its optional predecessor at the same moment.
     fn check_optional_stop(&self, instance: &Instance, what: &str) -> Option<Violation> {
-        self.states.get(instance).filter(|state| state.is_active())?;
+        let state = self.states.get(instance).filter(|state| state.is_active())?;
         let optional = |edge: &&Edge| edge.kind == OrderKind::Optional && instance.is(&edge.then);
         let edges: Vec<&Edge> = self.binding.iter().filter(optional).collect();
         let stop = self.activity.stops.iter().find(|stop| {
             let is_last = |edge: &&Edge| {
                 stop.instance.is(&edge.first) && !self.stranded_dependents(edge, &stop.instance).is_empty()
             };
-            stop.at == self.now && stop.instance.node == instance.node && edges.iter().any(is_last)
+            // The planner moves a resource away from a failed one only after that failure is known. Its stop was not pending yet.
+            let is_consequence = stop.is_cleanup && state.broken_edges.is_empty();
+            stop.at == self.now && stop.instance.node == instance.node && !is_consequence && edges.iter().any(is_last)
         })?;
         Some(Violation::new(
             self.now,

@@ -29,6 +29,8 @@ pub(super) struct Stop {
     pub instance: Instance,
     /// True if the instance itself had failed, changed or become forbidden.
     is_required: bool,
+    /// True if the instance had died before.
+    pub is_cleanup: bool,
 }
 
 /// What happened in the current episode.
@@ -87,7 +89,12 @@ impl Judge {
             || !self.design.permits(name, node)
             || self.down.contains(&node)
             || self.isolated.contains(&node);
-        self.activity.stops.push(Stop { at: self.now, instance: instance.clone(), is_required });
+        self.activity.stops.push(Stop {
+            at: self.now,
+            instance: instance.clone(),
+            is_required,
+            is_cleanup: !state.is_active(),
+        });
     }
 
     /// Returns the stops of the episode that nothing explains.
@@ -114,6 +121,9 @@ impl Judge {
         // A predecessor that was added or enabled starts under its dependents, which may be restarted for that.
         let started = activity.starts.iter().map(|(_, instance)| instance);
         explained.extend(started.filter(|it| !self.previous.is_enabled(&it.name)));
+        // The dependents of a disabled instance stop first, even if an unmanaged one then keeps that instance running.
+        let is_managed = |it: &&Instance| self.design.is_managed(&it.name, it.node);
+        explained.extend(self.states.keys().filter(is_managed).filter(|it| !self.design.permits(&it.name, it.node)));
         let is_renumbered = |it: &Instance| {
             let limit = |design: &Design| design.primitive(&it.name).map_or(0, |(unit, _)| unit.promoted_max());
             let is_lowered = limit(&self.design) < limit(&self.previous);
@@ -129,7 +139,7 @@ impl Judge {
             edges.iter().any(|edge| dependent.is(&edge.then) && explained.iter().any(|it| serves(edge, it)))
         };
         // Dependents stop first, so the cause may be gone before an instance in the middle of a chain has to stop.
-        let chain = || stopped().chain(self.states.keys());
+        let chain = || stopped().chain(self.states.keys().filter(is_managed));
         while let Some(next) = chain().find(|it| !explained.contains(it) && follows(&explained, it)) {
             explained.insert(next);
         }
@@ -144,15 +154,15 @@ impl Judge {
         needless.chain(hasty).chain(renumbered).collect()
     }
 
-    /// Returns the edges along which a restart may spread. A colocation with a promoted role counts as one, because a
-    /// restarting instance has no promotion score.
+    /// Returns the edges along which a restart may spread. A colocation with a promoted role counts as one, also through other
+    /// units, because a restarting instance has no promotion score.
     fn restart_edges(&self) -> Vec<Edge> {
         let mut edges: Vec<Edge> = self.edges.iter().filter(|it| it.kind == OrderKind::Mandatory).cloned().collect();
         for constraint in &self.design.constraints {
             let Constraint::Colocation(name, Score::Always, with) = constraint else { continue };
             let Some((unit, first)) = self.design.unit(name).zip(self.design.unit(&with.unit)) else { continue };
-            edges.extend(unit.members.iter().filter(|_| with.role == Role::Promoted).map(|member| Edge {
-                first: (first.members[0].name.clone(), Role::Promoted),
+            edges.extend(unit.members.iter().filter(|_| self.design.is_tied_to_promotion(with)).map(|member| Edge {
+                first: (first.members[0].name.clone(), with.role),
                 then: (member.name.clone(), Role::Started),
                 kind: OrderKind::Mandatory,
                 same_node: true,
@@ -172,7 +182,7 @@ impl Judge {
 
     /// Returns true if the stop demotes an instance that was promoted while its successor was still starting.
     fn undoes_early_promotion(&self, stop: &Stop) -> bool {
-        let Stop { instance, at, is_required } = stop;
+        let Stop { instance, at, is_required, .. } = stop;
         let starts = &self.activity.starts;
         let promotion = starts.iter().find(|(promoted_at, it)| it == instance && promoted_at < at);
         let Some((promoted_at, _)) = promotion.filter(|_| instance.role == Role::Promoted) else { return false };

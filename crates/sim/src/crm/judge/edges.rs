@@ -66,6 +66,12 @@ impl Design {
         })
     }
 
+    /// Returns true for a promoted role, and for a unit that mandatory colocations tie to one.
+    pub(super) fn is_tied_to_promotion(&self, target: &Target) -> bool {
+        let is_tied = |(score, with)| score == Score::Always && self.is_tied_to_promotion(with);
+        target.role == Role::Promoted || self.unit(&target.unit).is_some_and(|unit| self.colocations(unit).any(is_tied))
+    }
+
     /// Returns true if the primitive is configured and has no `target-role=Stopped` on itself, before it or around it.
     pub(super) fn is_enabled(&self, name: &str) -> bool {
         let enables = |unit: &Unit| !unit.meta.stopped && unit.enabled_members().iter().any(|it| it.name == name);

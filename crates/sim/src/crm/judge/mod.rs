@@ -185,6 +185,10 @@ impl Judge {
         match event {
             Event::Stop(node) => _ = self.down.insert(*node),
             Event::Repair => self.unstartable.clear(),
+            // The restart of a daemon clears the failures on its node, so their resources are tried there again.
+            Event::RestartDaemon(node) if self.unstartable.iter().any(|(_, at)| at == node) => {
+                self.activity.announce(now, &Event::Repair);
+            }
             Event::Restart(name) => {
                 let instances = self.states.iter_mut().filter(|(it, _)| it.name == *name && it.role == Role::Started);
                 instances.for_each(|(_, state)| state.must_restart = true);

@@ -56,6 +56,30 @@ fn whatever_fails_or_is_edited_the_daemons_obey_the_crm_configuration() {
     }
 }
 
+/// Seeds that have shown a fault, each with its harm.
+const REGRESSIONS: [(u64, &str); 13] = [
+    (56, "after a blackout, a node promotes its instance while the DC is withdrawing the role"),
+    (179, "the dependent of an unmanaged clone stops when the predecessor of that clone restarts"),
+    (195, "an optional order of stops is not kept while the nodes shut down one after the other"),
+    (217, "a primary is demoted when its colocated dependent becomes unmanaged"),
+    (262, "a group does not start after an interleaved clone that can run on only one node"),
+    (338, "when a clone is managed again, its dependent starts and is restarted at once"),
+    (1021, "the restart of a clone never begins, because each node waits for the dependents on the other"),
+    (1039, "a group moves when its colocated dependent becomes unmanaged"),
+    (1050, "a clone runs on a node where the interleaved clone that it is colocated with cannot"),
+    (1055, "a failover waits for ever to stop a resource whose start has failed"),
+    (1121, "an instance of an interleaved clone stays down although another node could run it"),
+    (1204, "after a blackout, a clone never starts, because each node waits for the dependents on the other"),
+    (1263, "a group runs on a node where the interleaved clone that it is colocated with cannot"),
+];
+
+#[test]
+fn no_fixed_seed_fails_again() {
+    let fails = |seed| play(&draw(seed, None), None).failures().next().is_some();
+    let failing: Vec<_> = REGRESSIONS.iter().filter(|(seed, _)| fails(*seed)).collect();
+    assert!(failing.is_empty(), "{failing:#?}");
+}
+
 /// Seeds outside the sample that show a gap which is too rare for it.
 const RARE_GAPS: [u64; 3] = [245, 293, 372];
 

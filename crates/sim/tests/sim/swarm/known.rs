@@ -7,20 +7,8 @@ use hearth_sim::crm;
 use hearth_sim::swarm::{draw, judge};
 
 /// Seeds of `crm::draw`, each with the fault that it shows.
-const CRM_FAILURES: [(u64, &str); 9] = [
-    (
-        56,
-        "after a blackout, a node promotes its instance while the DC is withdrawing the role, which it then gets again",
-    ),
-    (124, "when maintenance ends, the stops of an optional order begin together"),
-    (179, "the dependent of an unmanaged clone stops when the predecessor of that clone restarts"),
-    (195, "an optional order of stops is not kept while the nodes shut down one after the other"),
-    (205, "two adopted primaries are demoted, and before their dependent has stopped"),
-    (217, "a primary is demoted when its colocated dependent becomes unmanaged"),
-    (230, "a clone stops although its predecessor keeps running because of a node in maintenance"),
-    (262, "a group does not start after an interleaved clone that can run on only one node"),
-    (338, "when a clone is managed again, its dependent starts before the promotion, and is restarted"),
-];
+const CRM_FAILURES: [(u64, &str); 1] =
+    [(205, "two adopted primaries are demoted, and before their dependent has stopped")];
 
 /// Returns true if a seed of `crm::draw` is known to fail.
 pub fn is_known_crm_failure(seed: u64) -> bool {
