@@ -6,6 +6,7 @@ use crate::effects::event::Severity;
 use hearth_cib::{PlacementKind, Record, ResourceState};
 use hearth_model::graph::{MAINTENANCE_ATTRIBUTE, Management};
 use hearth_types::{GroupId, GroupSpec, Incarnation, NodeName, ResourceSpec, Timestamp};
+use hearth_wire::Heartbeat;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -27,6 +28,12 @@ pub(crate) struct Adoptions {
     pub local: Option<Phase>,
     /// The adopting peers, each with the incarnation that reported it.
     peers: BTreeMap<NodeName, Incarnation>,
+    /// Since when peers have named this node as a voter of an epoch that it does not have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    named_voter_since: Option<Timestamp>,
+    /// True once that has shown that this node has been a member before.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_former_member: bool,
 }
 
 impl Adoptions {
@@ -166,9 +173,28 @@ impl Cluster {
         if is_new && (is_requested || self.config.model.graph.is_in_maintenance()) {
             self.adoptions.local = Some(Phase::Joining);
         } else if is_requested {
-            let text = "--adopt has no effect, because this node has been a member of a cluster.".to_owned();
-            fx.events.note(now, Severity::Info, "adopt-ignored", self.local.clone(), text);
+            self.report_ignored_adoption(fx, now);
         }
+    }
+
+    /// Takes note of a heartbeat whose epoch this node is asking to join.
+    ///
+    /// A voter that has lost its state is admitted only once it runs nothing, so it must not go on adopting. A founder that has
+    /// yet to receive the new epoch looks the same, but not for as long as `initdead`.
+    pub(crate) fn detect_former_membership(&mut self, fx: &mut Effects, now: Timestamp, heartbeat: &Heartbeat) {
+        if !(self.adoptions.is_joining() && self.is_many() && heartbeat.voters.contains(&self.local)) {
+            return;
+        }
+        let since = *self.adoptions.named_voter_since.get_or_insert(now);
+        if now.since(since) >= self.config.cluster.timing.initdead {
+            self.report_ignored_adoption(fx, now);
+            self.adoptions.is_former_member = true;
+        }
+    }
+
+    fn report_ignored_adoption(&self, fx: &mut Effects, now: Timestamp) {
+        let text = "--adopt has no effect, because this node has been a member of a cluster.".to_owned();
+        fx.events.note(now, Severity::Info, "adopt-ignored", self.local.clone(), text);
     }
 
     /// Moves this node's adoption to its next phase.

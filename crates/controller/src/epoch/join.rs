@@ -110,6 +110,7 @@ impl EpochState {
         now: Timestamp,
         heartbeat: &Heartbeat,
     ) {
+        cluster.detect_former_membership(fx, now, heartbeat);
         // What this node ran must be known before it is let in: it has probed everything, or says what may run.
         if !resources.shadow_probed() || is_bystander(cluster, heartbeat) {
             return;

@@ -41,7 +41,7 @@ pub(crate) fn advance_adoption(agreement: &mut Agreement, cluster: &mut Cluster,
         true => record.is_some_and(|record| is_adoption_decided(cluster, record)),
         false => !cluster.adoptions().is_joining(),
     };
-    if has_ended || is_unclean || cluster.shutdown().is_some() {
+    if has_ended || is_unclean || cluster.adoptions().is_former_member || cluster.shutdown().is_some() {
         cluster.enter_adoption_phase(Phase::Ended);
         fx.volatile_dirty = true;
         for peer in agreement.channels().keys().cloned().collect::<Vec<_>>() {

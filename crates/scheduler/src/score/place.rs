@@ -22,6 +22,8 @@ pub(crate) type Running = Vec<(usize, bool)>;
 pub(crate) struct Facts {
     /// By node: it may run something.
     pub(crate) up: Vec<bool>,
+    /// The nodes that may only keep what they are running.
+    pub(crate) kept: BTreeSet<usize>,
     /// By primitive, sorted by node.
     pub(crate) now: Vec<Running>,
     /// Primitive and node: closed by its failures.

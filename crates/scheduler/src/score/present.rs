@@ -47,7 +47,7 @@ impl<'a> Present<'a> {
         let closed = BTreeSet::new();
         let (demoted, promotion_ranks) = (BTreeSet::new(), BTreeMap::new());
         let members = model.primitives().enumerate().map(|(at, (_, member))| (&*member.id.text, at)).collect();
-        let facts = Facts { up, now, closed, demoted, promotion_ranks, roles_only: Vec::new() };
+        let facts = Facts { up, kept: BTreeSet::new(), now, closed, demoted, promotion_ranks, roles_only: Vec::new() };
         Present { cluster, facts, members }
     }
 
@@ -79,6 +79,7 @@ impl<'a> Present<'a> {
     /// Nothing can run there that does not run there now.
     pub fn keep(&mut self, node: usize) {
         self.facts.up[node] = true;
+        self.facts.kept.insert(node);
         let elsewhere = |running: &Running| !running.iter().any(|(at, _)| *at == node);
         let all = self.facts.now.iter().enumerate().filter(|(_, running)| elsewhere(running));
         self.facts.closed.extend(all.map(|(at, _)| (at, node)));

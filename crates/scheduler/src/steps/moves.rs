@@ -158,6 +158,9 @@ impl Planner<'_> {
         if let Some(instance) = target.and_then(|target| self.starting_instance(target)) {
             return (reason, Some(format!("{instance} is still starting")));
         }
+        if let Some(lacking) = target.and_then(|target| missing(target, &self.targets, 0)) {
+            return (reason, Some(format!("{} must run before it", lacking.group)));
+        }
         if let Some((_, why)) = target.and_then(|target| self.delayed_start(group, target, 0)) {
             return (reason, Some(why));
         }

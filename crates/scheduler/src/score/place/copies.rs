@@ -38,7 +38,7 @@ impl Placing<'_> {
         let piece = &cluster.pieces[unit];
         let own = self.row(clone).to_vec();
         let mut row = own.clone();
-        let manner = Manner { yields: true, only_gains: true, is_upward: false };
+        let manner = Manner { yields: true, only_gains: true, is_upward: false, keeps_unmanaged: false };
         for edge in cluster.items[clone].ties.leads.iter().map(|at| &cluster.edges[*at]) {
             self.hear(clone, edge.follower, &mut row, edge.factor(), manner, edge.constraint);
         }
@@ -173,11 +173,11 @@ impl Placing<'_> {
         let mut row = vec![-INFINITY; self.width];
         row[node] = 0;
         for edge in ties.follows.iter().map(|at| &self.cluster.edges[*at]) {
-            let manner = Manner { yields: false, only_gains: false, is_upward: false };
+            let manner = Manner { yields: false, only_gains: false, is_upward: false, keeps_unmanaged: false };
             self.listen(edge.leader, &mut row, edge, manner);
         }
         for edge in ties.leads.iter().map(|at| &self.cluster.edges[*at]) {
-            let manner = Manner { yields: false, only_gains: true, is_upward: false };
+            let manner = Manner { yields: false, only_gains: true, is_upward: false, keeps_unmanaged: true };
             self.listen(edge.follower, &mut row, edge, manner);
         }
         row[node]

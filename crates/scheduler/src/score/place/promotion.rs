@@ -65,12 +65,18 @@ impl Placing<'_> {
             let now = |member: usize| home.is_some_and(|node| placing.facts.now[member].contains(&(node, true)));
             piece.members.clone().any(now)
         };
+        // A node that can start nothing at the moment does not take the role from an instance that can keep it.
+        let can_stay =
+            |copy: &usize| was(self, *copy) && self.home_of(*copy).is_some() && self.states[*copy].merit >= 0;
+        let has_primary = batch.order.iter().any(can_stay);
         let mut line: Vec<_> = Vec::new();
         for (copy, merit) in batch.order.clone().into_iter().zip(merits) {
             let node = self.home_of(copy).and_then(|seat| seat.node);
             let deficit = node.and_then(|node| self.said(copy, node)).map_or(1, |score| -score.min(0));
             let deficit = if ranked(node).1 { deficit } else { 0 };
-            line.push(((ranked(node).0, -merit, deficit, !was(self, copy), self.place_in_line(batch, copy)), copy));
+            let is_deferred = has_primary && !was(self, copy) && node.is_some_and(|it| self.facts.kept.contains(&it));
+            let rank = (is_deferred, ranked(node).0);
+            line.push(((rank, -merit, deficit, !was(self, copy), self.place_in_line(batch, copy)), copy));
         }
         line.sort_by_key(|(key, _)| *key);
         batch.order = line.iter().map(|(_, copy)| *copy).collect();
@@ -115,13 +121,18 @@ impl Placing<'_> {
         let ties = &cluster.items[batch.clone].ties;
         for edge in ties.follows.iter().map(|at| &cluster.edges[*at]) {
             if edge.follower_role == Some(Role::Promoted) {
-                let manner = Manner { yields: edge.weight < INFINITY, only_gains: false, is_upward: false };
+                let manner = Manner {
+                    yields: edge.weight < INFINITY,
+                    only_gains: false,
+                    is_upward: false,
+                    keeps_unmanaged: false,
+                };
                 self.hear(batch.clone, edge.leader, &mut row, edge.factor(), manner, edge.constraint);
             }
         }
         for edge in ties.leads.iter().map(|at| &cluster.edges[*at]) {
             if edge.leader_role == Some(Role::Promoted) {
-                let manner = Manner { yields: true, only_gains: true, is_upward: false };
+                let manner = Manner { yields: true, only_gains: true, is_upward: false, keeps_unmanaged: true };
                 self.hear(batch.clone, edge.follower, &mut row, edge.factor(), manner, edge.constraint);
             }
         }

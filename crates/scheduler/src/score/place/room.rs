@@ -17,7 +17,7 @@ impl Placing<'_> {
         // Of a group its last member speaks first.
         let first = if found.kind == Kind::Group { found.parts.end - 1 } else { item };
         let mut row = self.row(first).to_vec();
-        let manner = Manner { yields: true, only_gains: false, is_upward: true };
+        let manner = Manner { yields: true, only_gains: false, is_upward: true, keeps_unmanaged: false };
         for speaker in if first == item { vec![item] } else { vec![first, item] } {
             self.states[first].is_heard = true;
             for at in self.ties(speaker).follows.clone() {

@@ -20,6 +20,9 @@ pub(super) struct Manner {
     pub(super) only_gains: bool,
     /// Those whom it follows are heard, in place of those who follow it.
     pub(super) is_upward: bool,
+    /// An unmanaged follower insists on its node. This is false where the scores of a clone as a whole are added up, because those
+    /// also choose the promoted instance.
+    pub(super) keeps_unmanaged: bool,
 }
 
 /// Work of one hearing.
@@ -111,7 +114,7 @@ impl Placing<'_> {
         if !is_copy && row.iter().filter(|score| **score >= 0).count() < 2 {
             return;
         }
-        let manner = Manner { yields: true, only_gains: false, is_upward: false };
+        let manner = Manner { yields: true, only_gains: false, is_upward: false, keeps_unmanaged: true };
         for at in leads {
             let edge = self.edge(at);
             self.hear(item, edge.follower, &mut row, edge.factor(), manner, edge.constraint);
@@ -147,7 +150,13 @@ impl Placing<'_> {
                         open.push(Open::Enter(found.parts.start, factor, yields, via));
                         continue;
                     }
-                    let is_left = sum(row, &self.preferences(item, factor), factor, manner.only_gains, &mut heard);
+                    let is_left = sum(
+                        row,
+                        &self.preferences(item, manner.keeps_unmanaged && factor.abs() >= 1.0),
+                        factor,
+                        manner.only_gains,
+                        &mut heard,
+                    );
                     if is_left || !yields {
                         if let (Some(constraint), Some(_)) = (via, &self.story) {
                             let before = row.to_vec();
@@ -178,10 +187,10 @@ impl Placing<'_> {
 
     /// Returns the scores that an item passes on. Through a mandatory colocation, an unmanaged primitive insists on its node,
     /// because it cannot follow.
-    fn preferences(&self, item: usize, factor: f32) -> Cow<'_, [i32]> {
+    fn preferences(&self, item: usize, is_mandatory: bool) -> Cow<'_, [i32]> {
         let (found, mut row) = (self.item(item), Cow::Borrowed(self.row(item)));
         let is_fixed = found.kind == Kind::Primitive && self.cluster.unmanaged[found.members.start];
-        if let Some(node) = (is_fixed && factor.abs() >= 1.0).then(|| self.now(item)).flatten() {
+        if let Some(node) = (is_fixed && is_mandatory).then(|| self.now(item)).flatten() {
             row.to_mut()[node] = INFINITY;
         }
         row

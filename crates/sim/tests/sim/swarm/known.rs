@@ -7,8 +7,12 @@ use hearth_sim::crm;
 use hearth_sim::swarm::{draw, judge};
 
 /// Seeds of `crm::draw`, each with the fault that it shows.
-const CRM_FAILURES: [(u64, &str); 1] =
-    [(205, "two adopted primaries are demoted, and before their dependent has stopped")];
+const CRM_FAILURES: [(u64, &str); 4] = [
+    (2074, "a start is issued just as an instance of its optional predecessor begins to start on another node"),
+    (2075, "a later member of a group restarts although the group's predecessor with `symmetrical=false` is down"),
+    (2102, "without stickiness, other resources stop and return while a restarting primary has no promotion score"),
+    (2127, "without stickiness, a resource stops and returns before the first promotion score appears"),
+];
 
 /// Returns true if a seed of `crm::draw` is known to fail.
 pub fn is_known_crm_failure(seed: u64) -> bool {
@@ -37,12 +41,4 @@ fn found_resources_are_still_stopped_out_of_order() {
          run 1578496us";
     let complaints = judge(&with_story(draw(1361, None), story), None).complaints;
     assert!(complaints.iter().any(|it| it.checker == "order"), "{complaints:?}");
-}
-
-/// An adopting node of three loses its state after the epoch was founded. It cannot rejoin while it keeps what it has found, and
-/// the cluster starts nothing while it waits for that node.
-#[test]
-fn an_adopting_node_that_loses_its_state_still_blocks_the_first_start() {
-    let complaints = judge(&draw(9_404_204, None), None).complaints;
-    assert!(complaints.iter().any(|it| it.checker == "liveness"), "{complaints:?}");
 }

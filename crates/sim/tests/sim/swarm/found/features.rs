@@ -79,3 +79,9 @@ fn the_disk_lock_is_read_too_rarely_for_a_lease_that_the_peer_has_shortened() {
 fn a_thawed_node_resumes_an_address_that_its_peer_still_answers_for() {
     assert_passes(&draw(9_305_091, None));
 }
+
+/// The node was admitted only once it ran nothing, and kept what it had found until it was admitted.
+#[test]
+fn an_adopting_voter_that_has_lost_its_state_never_rejoins() {
+    assert_passes(&draw(9_404_204, None));
+}
