@@ -118,9 +118,13 @@ impl Judge {
         };
         let stopped = || activity.stops.iter().map(|stop| &stop.instance);
         explained.extend(stopped().filter(|it| may_move(it) && self.has_moved(it)));
-        // A predecessor that was added or enabled starts under its dependents, which may be restarted for that.
+        // A predecessor that was added, enabled or is managed again starts under its dependents, which may be restarted for that.
         let started = activity.starts.iter().map(|(_, instance)| instance);
-        explained.extend(started.filter(|it| !self.previous.is_enabled(&it.name)));
+        let was_withheld = |it: &&Instance| {
+            let is_first_start = !activity.stops.iter().any(|stop| stop.instance == **it);
+            !self.previous.is_enabled(&it.name) || (is_first_start && !self.previous.is_managed(&it.name, it.node))
+        };
+        explained.extend(started.filter(was_withheld));
         // The dependents of a disabled instance stop first, even if an unmanaged one then keeps that instance running.
         let is_managed = |it: &&Instance| self.design.is_managed(&it.name, it.node);
         explained.extend(self.states.keys().filter(is_managed).filter(|it| !self.design.permits(&it.name, it.node)));

@@ -224,6 +224,11 @@ impl Judge {
             let held = self.states.keys().filter(|it| Some(it.node) == design.node_in_maintenance);
             self.held_by_node = held.map(|it| it.name.clone()).collect();
         }
+        // An instance that has died while it was unmanaged is recovered now.
+        let is_resumed =
+            |it: &Instance| design.is_managed(&it.name, it.node) && !self.design.is_managed(&it.name, it.node);
+        let dead = self.states.iter().filter(|(it, state)| !state.is_active() && is_resumed(it));
+        self.activity.failed.extend(dead.map(|(it, _)| it.clone()));
         (self.design, self.edges) = (design, edges);
     }
 

@@ -1,6 +1,6 @@
 //! The rules that keep an action from beginning during another one, on whichever node that runs.
 
-use super::{Judge, Kind, Phase, Violation};
+use super::{Judge, Kind, Phase, State, Violation};
 use crate::crm::design::{Constraint, Design, Role, Score, Unit};
 use crate::crm::journal::{Action, Instance};
 
@@ -38,6 +38,11 @@ impl Judge {
         let leading = if action == Action::Start { members.first() } else { members.last() };
         let is_cut_off = |node: usize| self.isolated.contains(&node);
         if action == Action::Reload || instance.role != Role::Started || leading?.name != instance.name {
+            return None;
+        }
+        // The cleanup after a failed start takes nothing away.
+        let has_never_run = |state: &State| !state.is_active() && state.params.is_none();
+        if action == Action::Stop && self.states.get(instance).is_some_and(has_never_run) {
             return None;
         }
         let binding = self.design.constraints.iter().filter(|it| self.previous.constraints.contains(it));
