@@ -1,7 +1,6 @@
 //! The relation between a clone instance on this node and the rights to be promoted.
 
 use alloc::vec::Vec;
-use hearth_cib::Record;
 use hearth_types::{Instance, OnFail, OpAction, OpOutcome, ResourceId};
 
 use crate::Executor;
@@ -43,12 +42,7 @@ impl Executor {
             let is_active = role.holds() || role.is_changing();
             core::cmp::Reverse((is_active, self.wanted(id), self.adoptable.contains_key(id), is_flagged))
         };
-        // Neighbours in the list of nodes prefer different rights, because one that two nodes have found cannot be adopted.
-        let position = |record: &Record| record.node_order.iter().position(|node| *node == self.local);
-        let mut roles: Vec<&Local> = self.roles_of(it).collect();
-        let first = self.record.as_ref().and_then(position).and_then(|at| at.checked_rem(roles.len()));
-        roles.rotate_left(first.unwrap_or(0));
-        roles.into_iter().min_by_key(rank).is_some_and(|best| best.spec.id != *id)
+        self.roles_of(it).min_by_key(rank).is_some_and(|best| best.spec.id != *id)
     }
 
     /// Stops a clone instance whose promotion or promoted monitor has failed, if `on-fail` asks for that.

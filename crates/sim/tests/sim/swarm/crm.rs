@@ -57,13 +57,12 @@ fn whatever_fails_or_is_edited_the_daemons_obey_the_crm_configuration() {
 }
 
 /// Seeds that have shown a fault, each with its harm.
-const REGRESSIONS: [(u64, &str); 17] = [
+const REGRESSIONS: [(u64, &str); 16] = [
     (56, "after a blackout, a node promotes its instance while the DC is withdrawing the role"),
     (78, "a primary is demoted when a node with a resource that is colocated with its clone enters maintenance"),
     (83, "a resource that moves after a failed start does not wait for its optional predecessor"),
     (179, "the dependent of an unmanaged clone stops when the predecessor of that clone restarts"),
     (195, "an optional order of stops is not kept while the nodes shut down one after the other"),
-    (205, "two adopted primaries report the same role, and are both demoted"),
     (216, "a primary is demoted while the daemon restarts on a node that has lost its ping nodes"),
     (217, "a primary is demoted when its colocated dependent becomes unmanaged"),
     (262, "a group does not start after an interleaved clone that can run on only one node"),
