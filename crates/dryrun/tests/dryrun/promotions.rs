@@ -20,7 +20,7 @@ fn a_single_instance_comes_to_rest_although_a_resource_avoids_its_promoted_role(
     let empty = State::empty(&["a", "b", "c"].map(NodeName::new));
     let trace = dry_run(&empty, &[Event::Configure(&config)], &|_, _| true).expect("the configuration is valid");
     assert!(trace.is_settled);
-    assert_eq!(trace.actions().filter(|call| call.action().to_string() == "stop").count(), 0);
+    assert_eq!(trace.actions().filter(|call| call.action() == "stop").count(), 0);
 }
 
 /// Harm: `hearth check` takes the end of a chain of promotions for a resource that cannot run.

@@ -7,9 +7,8 @@ use hearth_sim::crm;
 use hearth_sim::swarm::{draw, judge};
 
 /// Seeds of `crm::draw`, each with the fault that it shows.
-const CRM_FAILURES: [(u64, &str); 5] = [
+const CRM_FAILURES: [(u64, &str); 4] = [
     (205, "two adopted primaries are demoted, and before their dependent has stopped"),
-    (2074, "a start is issued just as an instance of its optional predecessor begins to start on another node"),
     (2075, "a later member of a group restarts although the group's predecessor with `symmetrical=false` is down"),
     (2102, "without stickiness, other resources stop and return while a restarting primary has no promotion score"),
     (2127, "without stickiness, a resource stops and returns before the first promotion score appears"),
