@@ -59,8 +59,17 @@ fn in_force(cluster: &Cluster, node: usize) -> Vec<String> {
     daemon(cluster, node).record().unwrap().commands().keys().map(|command| command.describe(true)).collect()
 }
 
+/// Returns the comments of the versions, without the initial files that the first `hearth apply` saves.
 fn history(cluster: &Cluster, node: usize) -> Vec<&str> {
-    daemon(cluster, node).record().unwrap().versions.list.iter().map(|version| version.comment.as_str()).collect()
+    daemon(cluster, node)
+        .record()
+        .unwrap()
+        .versions
+        .list
+        .iter()
+        .map(|version| version.comment.as_str())
+        .filter(|comment| *comment != "files 0")
+        .collect()
 }
 
 fn command(cluster: &mut Cluster, node: usize, request: &Request) {
@@ -288,11 +297,11 @@ fn of_two_versions_one_is_set_aside_and_the_status_says_so() {
         let kept = cluster.site.machines[A].variant;
         let (in_force, set_aside) =
             (format!("files {kept}"), format!("not in force after a conflict: files {}", 3 - kept));
-        let is_noted = |cluster: &Cluster, node| cluster.status(node).notes.iter().any(|it| it.contains("rollback 2"));
+        let is_noted = |cluster: &Cluster, node| cluster.status(node).notes.iter().any(|it| it.contains("rollback 4"));
         for node in [A, B] {
             assert_eq!(
                 history(&cluster, node),
-                [&in_force, &set_aside, "version 1 stays in force"],
+                [&in_force, &set_aside, "version 2 stays in force"],
                 "{}",
                 cluster.story()
             );
