@@ -144,7 +144,11 @@ fn effect(view: &View<'_>, record: &Record, verification: &Verification) -> Effe
         has_failed(*at) || has_failed(cause) || (was_running && is_lost && is_undisturbed && is_obstructed(cause))
     };
     match down.into_iter().find(is_harmed) {
-        Some(at) => Effect::Down(Some(format!("{} has not started: {}", groups[at].label(), groups[at].reason))),
+        Some(at) => {
+            // The reason in the status adds a remedy, which the revert makes obsolete.
+            let reason = plan.placements[at].blocked.as_ref().unwrap_or(&groups[at].reason);
+            Effect::Down(Some(format!("{} has not started: {reason}", groups[at].label())))
+        }
         None if is_undisturbed => Effect::Down(None),
         None => Effect::Changing,
     }

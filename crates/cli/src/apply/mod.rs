@@ -92,6 +92,10 @@ pub(crate) enum KeyCommand {
 /// Installs this node's files on all nodes.
 pub(crate) fn apply(socket: &Path, options: &ApplyOptions) -> Result<Exit, Trouble> {
     let files = config_files(&change::read(&options.how.directory)?);
+    if files.ha_cf.is_none() {
+        let text = format!("{} does not exist", options.how.directory.join("ha.cf").display());
+        return Err(Trouble::new(Exit::Configuration, text).help("to use another directory, add -d DIR"));
+    }
     let cluster = cluster::Cluster::open(socket, true)?;
     let files = cluster.with_referenced(files);
     change::run(&cluster, change::Goal { files, comment: options.message.clone(), is_rollback: false }, &options.how)

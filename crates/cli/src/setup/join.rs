@@ -171,6 +171,23 @@ mod tests {
         }
     }
 
+    /// Harm: the trial overwrites the new node's files, leaves the key in /tmp, or hides that the check has failed.
+    #[test]
+    fn a_trial_checks_a_temporary_copy() {
+        let (directory, temporary) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        std::fs::write(directory.path().join("ha.cf"), "its own").unwrap();
+        std::fs::write(directory.path().join("web.balance"), "serve\n").unwrap();
+        let trial =
+            trial_script("echo old >ha.cf\n", "node a b c\n").replace(FOLDER, directory.path().to_str().unwrap());
+        let script = format!("set -e\nhearth() {{ cat $3/ha.cf $3/web.balance; return 6; }}\n{trial}");
+
+        let mut shell = std::process::Command::new("sh");
+        let output = shell.args(["-c", &script]).env("TMPDIR", temporary.path()).output().unwrap();
+        assert_eq!((output.status.code(), &output.stderr[..]), (Some(6), &b"node a b c\nserve\n"[..]));
+        assert_eq!(std::fs::read_to_string(directory.path().join("ha.cf")).unwrap(), "its own");
+        assert_eq!(std::fs::read_dir(temporary.path()).unwrap().count(), 0);
+    }
+
     /// Harm: a password with a quote or a `%` in ha.cf runs as a command on the new machine.
     #[test]
     fn files_arrive_byte_by_byte() {
