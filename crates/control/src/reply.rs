@@ -51,7 +51,7 @@ pub enum Reply {
     /// The history of the configuration.
     History {
         /// The history.
-        history: crate::History,
+        history: Box<crate::History>,
     },
     /// The result of an operation on files.
     Files {

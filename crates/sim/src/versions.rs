@@ -42,11 +42,11 @@ impl World {
 
         let running = self.site.machines[node].variant;
         let latest = history.versions.last();
-        let mut number = latest.map_or(0, |latest| latest.number);
+        let next = latest.map_or(1, |latest| latest.number + 1);
         let may_revert = history.can_revert && history.is_current && self.site.layout.reverts;
         let is_saved = latest.and_then(|latest| self.site.versions.get(&latest.id)) == Some(&running);
         let saved = (may_revert && !is_saved).then_some((VersionKind::Saved, running));
-        for (kind, files) in saved.into_iter().chain([(VersionKind::Applied, variant)]) {
+        for (number, (kind, files)) in (next..).zip(saved.into_iter().chain([(VersionKind::Applied, variant)])) {
             let id = self.next_key();
             self.site.versions.insert(id, files);
             for other in &online {
@@ -54,7 +54,6 @@ impl World {
                 stored.extend(latest.filter(|_| is_saved).map(|latest| latest.id).into_iter().chain([id]));
             }
 
-            number += 1;
             let (by, comment) = ("root".into(), format!("files {files}"));
             let node_name = self.site.layout.names[node].clone();
             let version = ConfigVersion { number, id, kind, by, node: node_name, wall_ms: 0, comment };

@@ -22,7 +22,7 @@ impl Cluster<'_> {
     /// Reads the history. With `for_change`, fails unless the cluster could commit a version now.
     pub(super) fn open(socket: &Path, for_change: bool) -> Result<Cluster<'_>, Trouble> {
         match ask(socket, &Request::History { for_change }, PATIENCE)? {
-            Reply::History { history } => Ok(Cluster { socket, history }),
+            Reply::History { history } => Ok(Cluster { socket, history: *history }),
             other => Err(misplaced(&other)),
         }
     }

@@ -56,7 +56,7 @@ pub(crate) fn history(cluster: &Cluster, record: &Record) -> Reply {
         is_verifying: record.versions.verification.is_some(),
         last_revert: record.versions.last_revert.clone().map(|(index, harm)| (index.0, harm)),
     };
-    Reply::History { history }
+    Reply::History { history: Box::new(history) }
 }
 
 /// Turns a version into a request to the DC. With `may_revert`, the cluster returns to the previous version if this one does harm.
