@@ -41,7 +41,7 @@ const ELSEWHERE: [(&str, &str, &str); 2] =
     [("alone", "peer_addresses", "cluster"), ("keeping", "announce_burst", "fx")];
 
 /// What 0.1.0 did not have.
-const NEW: [&str; 14] = [
+const NEW: [&str; 15] = [
     "cluster boot_wall_ms",
     "cluster counted_before",
     "cluster failed_at",
@@ -55,6 +55,7 @@ const NEW: [&str; 14] = [
     "resources notices",
     "resources watched_said",
     "installer",
+    "merger",
     "rewriting",
 ];
 
