@@ -124,11 +124,26 @@ impl Course {
         let neighbours: Vec<GroupId> =
             concerned.iter().filter_map(|id| self.targets.get(id)).flat_map(around).collect();
         concerned.extend(neighbours);
+        self.add_recovering_dependents(record, &mut concerned);
         if !concerned.is_empty() {
             concerned.extend(self.promotions.iter().cloned());
             concerned.extend(self.sequenced.iter().filter(|id| !self.is_at_rest(record, id)).cloned());
         }
         Some(concerned)
+    }
+
+    /// Adds the direct and indirect dependents that are assigned but not running. Whether such a group is left to restart in place
+    /// depends on all of its predecessors, and one that must move waits for it to stop.
+    fn add_recovering_dependents(&self, record: &Record, concerned: &mut BTreeSet<GroupId>) {
+        let is_recovering = |id: &&GroupId| {
+            let group = record.model.group(id).filter(|_| record.assignments.contains_key(*id));
+            group.zip(self.targets.get(*id)).is_some_and(|(group, it)| it.up < record.included_members(group).len())
+        };
+        let mut open: Vec<GroupId> = concerned.iter().filter(is_recovering).cloned().collect();
+        while let Some(id) = open.pop() {
+            let dependents = self.targets.get(&id).into_iter().flat_map(|target| &target.behind);
+            open.extend(dependents.filter(is_recovering).filter(|it| concerned.insert((*it).clone())).cloned());
+        }
     }
 
     /// Returns true if a group has no start or stop ahead.

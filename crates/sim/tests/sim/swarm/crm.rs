@@ -57,7 +57,7 @@ fn whatever_fails_or_is_edited_the_daemons_obey_the_crm_configuration() {
 }
 
 /// Seeds that have shown a fault, each with its harm.
-const REGRESSIONS: [(u64, &str); 16] = [
+const REGRESSIONS: [(u64, &str); 17] = [
     (56, "after a blackout, a node promotes its instance while the DC is withdrawing the role"),
     (78, "a primary is demoted when a node with a resource that is colocated with its clone enters maintenance"),
     (83, "a resource that moves after a failed start does not wait for its optional predecessor"),
@@ -74,6 +74,7 @@ const REGRESSIONS: [(u64, &str); 16] = [
     (1121, "an instance of an interleaved clone stays down although another node could run it"),
     (1204, "after a blackout, a clone never starts, because each node waits for the dependents on the other"),
     (1263, "a group runs on a node where the interleaved clone that it is colocated with cannot"),
+    (3128, "after a failed restart, a group never moves, because an indirect dependent on its node is not stopped"),
 ];
 
 #[test]

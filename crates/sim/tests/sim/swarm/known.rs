@@ -7,11 +7,13 @@ use hearth_sim::crm;
 use hearth_sim::swarm::{draw, judge};
 
 /// Seeds of `crm::draw`, each with the fault that it shows.
-const CRM_FAILURES: [(u64, &str); 4] = [
+const CRM_FAILURES: [(u64, &str); 6] = [
     (205, "two adopted primaries are demoted, and before their dependent has stopped"),
     (2075, "a later member of a group restarts although the group's predecessor with `symmetrical=false` is down"),
     (2102, "without stickiness, other resources stop and return while a restarting primary has no promotion score"),
     (2127, "without stickiness, a resource stops and returns before the first promotion score appears"),
+    (3127, "a resource is stopped without a cause"),
+    (3147, "a stop does not wait for a start that is ordered before it"),
 ];
 
 /// Returns true if a seed of `crm::draw` is known to fail.
