@@ -11,7 +11,8 @@ use hearth_types::{GroupId, NodeName};
 
 /// Returns a clause for each running group that the constraints of `config` would allow on no online node.
 ///
-/// Groups that `config` stops on purpose do not count, and neither does anything if it puts the node of a group into standby.
+/// Groups that `config` stops on purpose do not count, nor do those that make room for another group, nor does anything if it puts
+/// the node of a group into standby.
 /// Whether a node has the agents and interfaces, and passes the checks, is validated on that node.
 pub fn stranded_by(record: &Record, view: &Alive, config: &Config) -> Vec<String> {
     let is_standby = |node: &NodeName| {
@@ -42,12 +43,17 @@ pub fn stranded_by(record: &Record, view: &Alive, config: &Config) -> Vec<String
     let successors = next.successors(&record.model, &running);
     let served: BTreeSet<_> =
         groups.iter().zip(&all).filter(|(_, it)| it.members > 0).filter_map(|(group, _)| group.clone_role()).collect();
+    let owner = |at: usize| next.assignments.get(&groups[at].id).map(|assignment| &assignment.node);
+    let arrivals: BTreeSet<&NodeName> = (0..groups.len())
+        .filter_map(|at| all[at].node.as_ref().filter(|node| all[at].members > 0 && owner(at) != Some(*node)))
+        .collect();
     let is_stranded = |at: &usize| {
         // Bounded, because orders may form a cycle.
         let cause = core::iter::successors(Some(*at), predecessor).take(groups.len()).last().unwrap_or(*at);
         let is_covered = groups[*at].clone_role().is_some_and(|role| served.contains(&role));
         let has_no_node = all[*at].members == 0 && all[cause].blocker == Some(Blocker::Constraints);
-        has_no_node && !is_covered && successors.contains(&groups[*at].id)
+        let makes_room = owner(cause).is_some_and(|node| arrivals.contains(node));
+        has_no_node && !is_covered && !makes_room && successors.contains(&groups[*at].id)
     };
     let stranded: Vec<usize> = (0..groups.len()).filter(is_stranded).collect();
     if stranded.is_empty() {

@@ -93,3 +93,15 @@ fn a_change_that_would_stop_a_group_is_refused_or_reverted() {
     assert_eq!(load(&bench, "a", bans, &["--update", "--force"]).0, Some(0));
     bench.wait("b", "it has stopped", |status| status.groups[0].state == "stopped");
 }
+
+/// Harm: a script can no longer move a live service to the node on which a test system makes room for it.
+#[test]
+#[ignore = "needs root: ./run test"]
+fn a_group_may_make_room_for_another() {
+    let crm = format!("{VIP}{}location spare vip51 -inf: a\ncolocation apart -inf: vip51 vip\n", another(51));
+    let bench = Bench::cold(Files { crm: Some(crm), haresources: String::new(), ..Files::default() }, UDP);
+    ["a", "b"].into_iter().for_each(|name| bench.cluster.start(name).unwrap());
+    holds(&bench, &["vip ", "vip51 "], &[]);
+    let (code, said) = load(&bench, "a", "location not-a vip -inf: a\n", &["--update"]);
+    assert!(code == Some(0) && said.contains("stop vip51 on b"), "{code:?}: {said}");
+}
