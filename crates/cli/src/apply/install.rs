@@ -99,7 +99,8 @@ pub(crate) fn recorded<T>(
 ) -> Result<T, Trouble> {
     let running = || -> Option<(Cluster<'_>, ConfigFiles)> {
         let cluster = Cluster::open(socket, true).ok().filter(|cluster| cluster.history.can_revert)?;
-        let files = cluster.with_referenced(cluster.running(&cluster.history.local).ok()?);
+        // Without the referenced files, which other nodes would write.
+        let files = cluster.running(&cluster.history.local).ok()?;
         Some((cluster, files))
     };
     let before = running();

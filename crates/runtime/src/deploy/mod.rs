@@ -135,7 +135,10 @@ impl Deploy {
         match operation {
             FileOperation::Check(files) => Ok(FileResult::Checked(self.load(Edit::Check(files)).await?.check)),
             FileOperation::Store(id, files) => {
-                self.with_store(move |store| store.put(id, &files)).await?.map_err(|error| error.to_string())?;
+                let folders = self.0.folders.clone();
+                let put =
+                    move |store: &Store| store.put(id, &files).map(|()| referenced::add_missing(&folders, &files));
+                self.with_store(put).await?.map_err(|error| error.to_string())?;
                 Ok(FileResult::Done)
             }
             FileOperation::Fetch(id) => self.fetch(id).await,

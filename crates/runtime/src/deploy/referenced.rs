@@ -4,6 +4,7 @@
 //! contents that the version is known to replace.
 
 use super::store::Store;
+use crate::files::{Replacement, replace_together};
 use crate::setup::Folders;
 use hearth_control::{CONFIG_BYTES_MAX, ConfigFiles, ReferencedFile};
 use sha2::{Digest, Sha256};
@@ -143,6 +144,18 @@ pub(crate) fn compare(folders: &Folders, files: &ConfigFiles) -> Comparison {
         }
     }
     comparison
+}
+
+/// Writes the referenced files that this node lacks, before their version is committed. Another node may install that version first,
+/// and this one must then be able to probe and start the new resources.
+pub(super) fn add_missing(folders: &Folders, files: &ConfigFiles) {
+    for (name, _) in compare(folders, files).copies.iter().filter(|(_, present)| present.is_none()) {
+        let file = &files.referenced[name];
+        let Some(bytes) = bytes(file) else { continue };
+        // The installation tries again, and reports the error.
+        let _ =
+            replace_together(&folders.config, &[Replacement { name, bytes: Some(&bytes), mode: file.mode & 0o777 }]);
+    }
 }
 
 /// Records the contents against which a later edit is recognised: those of the version `files`, where this node has them, and

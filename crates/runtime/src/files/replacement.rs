@@ -8,10 +8,14 @@ use std::fs::{File, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Component, Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 const JOURNAL: &str = ".hearth-install";
 /// The mode of a new file, unless the caller chooses another.
 const PRIVATE: u32 = 0o600;
+
+/// Held while a journal is in use, because a second writer would overwrite it.
+static WRITING: Mutex<()> = Mutex::new(());
 
 /// The change of one file in a directory.
 pub(crate) struct Replacement<'a> {
@@ -91,6 +95,7 @@ pub(crate) fn replace_together(directory: &Path, replacements: &[Replacement<'_>
     if replacements.is_empty() {
         return Ok(());
     }
+    let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
     prepare().inspect_err(|_| replacements.iter().for_each(|it| discard(&directory.join(it.name))))?;
     complete_replacement(directory)
 }
