@@ -52,10 +52,14 @@ impl Availability {
             let Some(served) = self.groups.get_mut(&attribute.name) else { continue };
             let from_ms = from_ms.max(served.since_ms);
             let is_missed = |it: &Outage| it.from_ms < to_ms && it.to_ms.is_some_and(|end| end > from_ms);
+            // An outage that this node saw to its end stays as it is, even if the missed one begins at that moment.
+            let last_end = served.outages.iter().filter_map(|own| own.to_ms).filter(|end| *end <= from_ms).max();
+            let earliest = last_end.map_or(0, |end| end.saturating_add(1));
             for outage in told.into_iter().filter(is_missed) {
                 // The other node may have been off for longer, and this one saw the group running until `from_ms`.
                 let is_too_early = outage.from_ms.saturating_add(START_TOLERANCE_MS) < from_ms;
-                let is_new = served.learn(if is_too_early { Outage { from_ms, ..outage } } else { outage });
+                let start = if is_too_early { from_ms } else { outage.from_ms };
+                let is_new = served.learn(Outage { from_ms: start.max(earliest), ..outage });
                 served.has_correction |= is_new && is_too_early;
                 learnt |= is_new;
             }
@@ -109,5 +113,20 @@ mod tests {
         let mut here = Served::default();
         assert!(here.learn(outages[0].clone()));
         assert_eq!(here.newest(), told);
+    }
+
+    /// Harm: the last move before a power failure disappears from the history, because the blackout begins where it ends.
+    #[test]
+    fn a_missed_outage_does_not_replace_the_one_before_it() {
+        let outage = |from_ms, to_ms| Outage { from_ms, to_ms: Some(to_ms), cause: "a cause".into(), failover: None };
+        let mut availability = Availability::default();
+        availability.groups.insert("web".into(), Served { outages: vec![outage(900, 1000)], ..Served::default() });
+        let mut attribute = serde_json::to_value(AttributeOf::Set { set: SET.to_owned() }).unwrap();
+        attribute["name"] = "web".into();
+        attribute["value"] = serde_json::to_string(&[outage(1000, 5000)]).unwrap().into();
+
+        let status = Status { attributes: vec![serde_json::from_value(attribute).unwrap()], ..Status::default() };
+        assert!(availability.learn(&status, (1000, 6000)));
+        assert_eq!(availability.groups["web"].outages, [outage(900, 1000), outage(1001, 5000)]);
     }
 }
