@@ -19,14 +19,14 @@ pub enum Fallback {
     BeforeVersion {
         /// The number of the new version.
         number: u64,
-        /// Its id, because another version may have won the race for that number.
+        /// The id of the new version, because another version may have won the race for that number.
         id: u64,
     },
     /// The previous resources.crm.
     Text {
-        /// Its digest.
+        /// The digest of the text.
         digest: u64,
-        /// Its text, without fence devices.
+        /// The text, without fence devices.
         text: String,
     },
 }

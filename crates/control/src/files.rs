@@ -32,9 +32,9 @@ pub struct ConfigFiles {
 /// A script or another file that the configuration refers to.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct ReferencedFile {
-    /// Its bytes, in hexadecimal.
+    /// The contents, in hexadecimal.
     pub hex: String,
-    /// Its permission bits.
+    /// The permission bits.
     pub mode: u32,
     /// The digests of its earlier contents. A node with any other contents keeps them.
     pub replaces: Vec<String>,

@@ -222,7 +222,7 @@ pub struct LastChange {
 pub struct NodeView {
     /// Name.
     pub name: String,
-    /// Its state.
+    /// The current state.
     pub state: NodeState,
     /// Whether it takes part.
     pub online: bool,
@@ -268,7 +268,7 @@ pub struct NodeView {
 pub struct LinkView {
     /// `eth0 ucast 10.0.0.2`, `ttyS0 serial` ...
     pub name: String,
-    /// Its state.
+    /// The current state.
     pub state: LinkState,
     /// Lost packets of the last thousand, in thousandths.
     pub loss_permille: u32,
@@ -285,7 +285,7 @@ pub struct LinkView {
 pub struct GroupView {
     /// Name.
     pub id: String,
-    /// Its state.
+    /// The current state.
     pub state: RunState,
     /// Where.
     pub node: Option<String>,
@@ -319,7 +319,7 @@ pub struct ResourceView {
     pub id: String,
     /// `native:IPaddr`, `heartbeat:MailTo`, `lsb:apache2`.
     pub agent: String,
-    /// Its state.
+    /// The current state.
     pub state: RunState,
     /// Where it runs, or may be active.
     pub node: Option<String>,

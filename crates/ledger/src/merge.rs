@@ -128,7 +128,7 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Puts the resources of the abandoned epoch into force. Returns false if this node's files no longer have them.
+    /// Puts the resources of the abandoned epoch into force. Returns false if this node's files lack them.
     fn restore_resources(&mut self, own: &Abandoned, files: &LocalFiles) -> Result<bool, NeedsWireVersion> {
         if files.digest != own.digest {
             return Ok(false);

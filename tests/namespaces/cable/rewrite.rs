@@ -94,7 +94,7 @@ fn a_change_that_would_stop_a_group_is_refused_or_reverted() {
     bench.wait("b", "it has stopped", |status| status.groups[0].state == "stopped");
 }
 
-/// Harm: a script can no longer move a live service to the node on which a test system makes room for it.
+/// Harm: the guard refuses to move a live service to the node on which a test system makes room for it.
 #[test]
 #[ignore = "needs root: ./run test"]
 fn a_group_may_make_room_for_another() {

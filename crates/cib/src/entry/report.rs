@@ -4,7 +4,7 @@ use alloc::string::String;
 use hearth_types::{AssignmentId, Incarnation, MultipleActive, NodeName, OpAction, ResourceId};
 use serde::{Deserialize, Serialize};
 
-/// What a node says of one resource on itself.
+/// The event that a node reports about one of its resources.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReportKind {
@@ -20,48 +20,48 @@ pub enum ReportKind {
     ProbeFailed {
         /// Exit code, if a process was involved.
         code: Option<i32>,
-        /// What the agent said.
+        /// The agent's message.
         message: String,
     },
-    /// It was sent to the node that is to take it in (R-TAKE-11). From [`crate::MIGRATES_FROM`] on.
+    /// The resource was sent to its migration target (R-TAKE-11). From [`crate::MIGRATES_FROM`] on.
     Sent,
-    /// It could not be sent, or not be taken in. Counts, and clears nothing: both nodes stop it. From
+    /// The migration has failed. That counts as a failure and clears no flag: both nodes stop the resource. From
     /// [`crate::MIGRATES_FROM`] on.
     MigrationFailed {
         /// Exit code, if a process was involved.
         code: Option<i32>,
-        /// What the agent said.
+        /// The agent's message.
         message: String,
     },
     /// A start failed and the stop that cleans up is confirmed. Counts, and clears the flag (R-TAKE-8).
     StartFailed {
         /// Exit code of the start, if a process was involved.
         code: Option<i32>,
-        /// What the agent said.
+        /// The agent's message.
         message: String,
     },
     /// Every stage of a stop failed. The flag stays, except as `on_stop_fail` says for what is not exclusive.
     StopFailed {
         /// Exit code, if a process was involved.
         code: Option<i32>,
-        /// What the agent said.
+        /// The agent's message.
         message: String,
     },
     /// A stop is confirmed, but TERM or KILL had to end what it left (R-TAKE-8). Counts as a failed stop and clears nothing:
     /// that is `Stopped`, or nothing where it is started again in place. From [`crate::FORGETS_FROM`] on.
     StopForced {
-        /// What was done, for people.
+        /// The steps that forced the stop, for operators.
         message: String,
     },
-    /// It is about to be restarted in place, or is down for that. Clears no flag. From [`crate::OVERRIDES_FROM`] on.
+    /// The resource is being restarted in place. Clears no flag. From [`crate::OVERRIDES_FROM`] on.
     Stale,
     /// The action that other nodes should expect. Changes no flag and no state. From [`crate::OVERRIDES_FROM`] on.
     Outlook(Option<crate::Outlook>),
-    /// It ran, and is found not to run, or not well. Counts; the flag stays.
+    /// The monitor has found the resource stopped or unhealthy. That counts as a failure, and the flag stays.
     MonitorFailed {
         /// Exit code, if a process was involved.
         code: Option<i32>,
-        /// What the agent said.
+        /// The agent's message.
         message: String,
     },
     /// A start or stop failed, and `on-fail` asks for a response that the other reports cannot express. Counts; the flag stays.

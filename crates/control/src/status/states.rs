@@ -88,17 +88,17 @@ state_type! {
 state_type! {
     /// The state of a node, as the reporting node sees it.
     NodeState {
-        /// Its daemon is starting.
+        /// The node's daemon is starting.
         Init = "init",
-        /// Its daemon is running, but is not active yet.
+        /// The node's daemon is running, but is not active yet.
         Up = "up",
-        /// Its daemon is active.
+        /// The node's daemon is active.
         Active = "active",
-        /// Its daemon is shutting down.
+        /// The node's daemon is shutting down.
         Leaving = "leaving",
-        /// Its heartbeats have stopped.
+        /// The node's heartbeats have stopped.
         Dead = "dead",
-        /// Its heartbeats arrive, but it does not receive those of the reporting node.
+        /// The node's heartbeats arrive, but the node does not receive those of the reporting node.
         OneWay = "one-way",
         /// No heartbeat has arrived from it.
         NeverSeen = "never-seen",
@@ -108,9 +108,9 @@ state_type! {
 state_type! {
     /// The state of a heartbeat path.
     LinkState {
-        /// It is working.
+        /// The link is working.
         Up = "up",
-        /// It is not working.
+        /// The link is not working.
         Dead = "dead",
     }
 }
@@ -118,19 +118,19 @@ state_type! {
 state_type! {
     /// The state of a resource or a group.
     RunState {
-        /// It is running.
+        /// The resource or group is running.
         Started = "started",
-        /// It is starting, or will start.
+        /// The resource or group is starting, or will start.
         Starting = "starting",
-        /// It is stopping.
+        /// The resource or group is stopping.
         Stopping = "stopping",
-        /// It is not running.
+        /// The resource or group is not running.
         Stopped = "stopped",
-        /// Its start or its monitor has failed.
+        /// A start or a monitor has failed.
         Failed = "failed",
-        /// It can neither be started nor be confirmed as stopped.
+        /// The resource or group can neither be started nor be confirmed as stopped.
         Blocked = "blocked",
-        /// It has not been probed, or its node is silent. A group never has this state.
+        /// The resource has not been probed, or its node is silent. A group never has this state.
         Unknown = "unknown",
     }
 }

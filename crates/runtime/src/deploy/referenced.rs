@@ -19,7 +19,7 @@ const DEPTH: usize = 4;
 /// The number of earlier contents that a file remembers.
 const REPLACES_KEPT: usize = 32;
 
-/// What the installation of a version would do to the referenced files of this node.
+/// The effect that installing a version would have on the referenced files of this node.
 #[derive(Default)]
 pub(crate) struct Comparison {
     /// The files that would be written, each with its present contents.
