@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::cluster::address_names::names;
 use crate::effects::Effects;
 use crate::epoch::EpochState;
-use crate::epoch::proofs::{is_proving, provable_on, unproven};
+use crate::epoch::proofs::{must_keep_voters, provable_on, unproven};
 use crate::epoch::voters::{gone_voters, has_spare};
 use crate::fencing::Fencing;
 use crate::fencing::failed_stop::lose_unstopped;
@@ -130,7 +130,7 @@ pub(crate) fn shrink_voters(cluster: &mut Cluster, lease: &Lease, now: Timestamp
     if gone.is_empty()
         || cluster.ledger().has_undecided()
         || !cluster.ledger().accepted_end().is_empty()
-        || is_proving(cluster)
+        || must_keep_voters(cluster, now)
     {
         return;
     }

@@ -18,13 +18,24 @@ pub(crate) fn unproven(record: Option<&Record>) -> Vec<(NodeName, Admission)> {
     record.nodes.iter().filter(waits).map(|(name, node)| (name.clone(), node.admission)).collect()
 }
 
-/// Whether a proof of addresses is under way: it is finished before the voters change (R-LEASE-12). That of a watchdog
-/// takes longer than voters should be missed, and waits for the age of an epoch that begins meanwhile.
-pub(crate) fn is_proving(cluster: &Cluster) -> bool {
-    let record = cluster.ledger().record();
-    let of_addresses =
-        |(node, _): &(NodeName, Admission)| record.is_some_and(|record| provable_on(record, node).next().is_some());
-    unproven(record).iter().any(of_addresses)
+/// Returns true if a new epoch could delay the failover of an address, because a proof of expiry waits until its epoch is
+/// older than a lease (R-LEASE-12). That is the case while a proof is in progress, and while an owner is missing heartbeats.
+///
+/// A proof by watchdog does not count: it takes longer than the cluster should be short of a voter.
+pub(crate) fn must_keep_voters(cluster: &Cluster, now: Timestamp) -> bool {
+    let Some(record) = cluster.ledger().record().filter(|record| record.has_leases()) else { return false };
+    let is_proving = unproven(Some(record)).iter().any(|(node, _)| provable_on(record, node).next().is_some());
+
+    // The upper bound ends the wait for an owner that is silent for this node, but alive for a majority.
+    let timing = cluster.config().cluster.timing;
+    let overdue = timing.keepalive * 2..timing.deadtime * 2;
+    let is_overdue_owner = |node: &NodeName| {
+        node != cluster.local()
+            && record.is_admitted(node)
+            && overdue.contains(&now.since(cluster.members().silent_since(node)))
+            && addresses_on(record, node).next().is_some()
+    };
+    is_proving || record.nodes.keys().any(is_overdue_owner)
 }
 
 /// Asks the wire for addresses that somebody who is late may have to give up (R-TAKE-6).

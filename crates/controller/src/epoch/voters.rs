@@ -6,7 +6,7 @@
 use crate::agreement::REPEAT;
 use crate::cluster::Cluster;
 use crate::epoch::EpochState;
-use crate::epoch::proofs::is_proving;
+use crate::epoch::proofs::must_keep_voters;
 use crate::lease::Lease;
 use hearth_cib::{MemberState, Record, VOTERS_MAX, Voter};
 use hearth_ledger::{Join, is_learner_of};
@@ -134,8 +134,11 @@ impl EpochState {
             return;
         }
         // One change of voters at a time, and a proof under way goes first (R-LEDGER-2, R-LEASE-12).
-        let changing =
-            || cluster.ledger().has_undecided() || !cluster.ledger().accepted_end().is_empty() || is_proving(cluster);
+        let changing = || {
+            cluster.ledger().has_undecided()
+                || !cluster.ledger().accepted_end().is_empty()
+                || must_keep_voters(cluster, now)
+        };
         if let Some((node, gone)) = self.next_voter(cluster, lease, now).filter(|_| !changing()) {
             self.invited_at = now;
             return cluster.ledger_mut().invite(&node, gone.as_ref());

@@ -76,3 +76,36 @@ fn many_groups_survive_the_loss_of_a_third() {
     world.close();
     assert!(world.complaints.is_empty(), "{:?}", world.complaints);
 }
+
+/// Harm: a rack loses power, one node shortly after another. The votes of the first nodes are given away while the owner is
+/// already silent, and its failover has to wait until the new epoch is older than a lease (R-LEASE-12).
+#[test]
+fn a_change_of_voters_does_not_delay_the_failover_of_a_silent_owner() {
+    const OWNER: usize = 2;
+    // Nine nodes replace a lost voter. Seven nodes shrink to five voters.
+    for (nodes, first_lost) in [(9, &[4][..]), (7, &[4, 5][..])] {
+        for tenths in 1..10 {
+            let mut layout = Layout::new(nodes);
+            layout.variants = vec![vec![group(&["c"], vec![address("10.0.0.50")])]];
+            let timing = layout.timing;
+            let mut world = World::new(layout, 1, None);
+            (0..nodes).for_each(|node| world.act(&Act::Start(node)));
+            settles(&mut world, ms(10_000), "formed");
+            world.run(timing.deadtime * 2);
+            let vip = "10.0.0.50".into();
+            assert_eq!(world.site.running_on(&vip), [OWNER]);
+
+            first_lost.iter().for_each(|node| world.act(&Act::PowerOff(*node)));
+            world.run(timing.deadtime * tenths / 10);
+            world.act(&Act::PowerOff(OWNER));
+            let lost_at = world.site.now;
+            assert!(world.run_until(lost_at + timing.deadtime * 3, |site| !site.running_on(&vip).is_empty()));
+            let outage = world.site.now.since(lost_at);
+            assert!(outage <= timing.deadtime + timing.keepalive * 2, "{nodes} nodes, {tenths}/10 apart: {outage:?}");
+
+            settles(&mut world, ms(10_000), "settled");
+            world.close();
+            assert!(world.complaints.is_empty(), "{:?}", world.complaints);
+        }
+    }
+}
