@@ -1,5 +1,5 @@
 //! Prints one line for each seed: a hash of all outputs and deadlines, a hash of the daemons' final state, and the number of
-//! violations. Two builds with equal first hashes decide the same. The second hash also changes when a field is renamed.
+//! violations. Two builds with equal first hashes decide the same. The second hash also changes when a serialised field does.
 //!
 //! `cargo run -p hearth-sim --example traces [crm] FROM TO [NODES] > before`; `crm` selects the generator of crm configurations.
 

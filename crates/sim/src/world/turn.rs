@@ -87,7 +87,9 @@ impl World {
         out[written..].sort_by_key(|output| !matches!(output, Output::Event(_)));
         for output in out.drain(..) {
             if let Some(trace) = self.trace.as_mut() {
-                hash(&mut trace.outputs, &mut self.lines, format_args!("{node} {} {output:?}", self.site.now));
+                // The serialised form does not change when a field is renamed in the code.
+                let json = serde_json::to_string(&output).expect("outputs can be serialised");
+                hash(&mut trace.outputs, &mut self.lines, format_args!("{node} {} {json}", self.site.now));
             }
             if let Some(ordered) = self.ordered.as_mut() {
                 ordered.push((self.site.now, node, output.clone()));
@@ -100,7 +102,8 @@ impl World {
         let machine = &mut self.site.machines[node];
         machine.ask_deadline();
         if let (Some(trace), Some(controller)) = (self.trace.as_mut(), &machine.controller) {
-            hash(&mut trace.outputs, &mut self.lines, format_args!("{node} {:?}", controller.next_deadline()));
+            let deadline = controller.next_deadline().map(|(at, kind)| (at.0, kind as u8));
+            hash(&mut trace.outputs, &mut self.lines, format_args!("{node} {deadline:?}"));
         }
         if self.site.mutant == Some(Mutant::DeadlineSpins) && node == 0 && self.complaints.is_empty() {
             self.site.machines[node].due = Some(self.site.now);
